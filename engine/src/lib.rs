@@ -20,5 +20,6 @@ pub mod peer;
 pub mod quorum;
 pub mod record;
 pub mod replica;
+pub mod security;
 pub mod shard;
 pub mod txn;

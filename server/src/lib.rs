@@ -3,6 +3,7 @@
 //! | folder | what |
 //! |---|---|
 //! | `config` | settings: where they come from and which one wins |
+//! | `tls` | encryption, and the files that it needs |
 //! | `cores` | where the executors run |
 //! | `runtime` | the node's door to executors, clocks, threads and chance |
 //! | `net` | sockets and frames; knows no Kafka |
@@ -17,6 +18,7 @@ pub mod net;
 pub mod peer;
 pub mod runtime;
 mod start;
+pub mod tls;
 
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -4,18 +4,22 @@
 //! |---|---|
 //! | `keys` | private keys and certificates, as files have them: PEM, PKCS12, JKS |
 //! | `jks` | the last of these |
+//! | `authority` | makes certificates, for a first cluster, benches and tests |
 //! | `tls` | what a connection is encrypted with, and whom it trusts |
 //! | `trust` | certificates that are trusted by themselves, and names that need not fit |
 //! | `subject` | the name in a certificate, and the principal that it stands for |
 //! | `jaas` | logins as Kafka's settings have them |
 //! | `scram` | proof of a password that is never sent (RFC 5802) |
 //! | `token` | signed tokens (RFC 7515), and the keys that sign them |
+//! | `delegation` | the secret of a delegation token (KIP-48) |
 //! | `sasl` | mechanisms, and what a client says in each |
 //!
-//! Bytes in, bytes out: no file, no socket, no clock. Chance is given by who calls, but for TLS, which has its own.
+//! Bytes in, bytes out: no file, no socket, no clock. Chance is given by who calls, but for TLS and its keys, which have their own.
 //!
 //! Invariants: no secret is shown by `Debug` or an error; what is compared with a secret is compared in constant time.
 
+pub mod authority;
+pub mod delegation;
 pub mod jaas;
 mod jks;
 pub mod keys;
@@ -29,3 +33,9 @@ pub mod token;
 mod trust;
 
 pub use rustls;
+
+/// Whether two secrets are the same, in a time that tells nothing but their length.
+#[must_use]
+pub fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
+    subtle::ConstantTimeEq::ct_eq(one, other).into()
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
@@ -44,7 +44,11 @@ impl Ciphers {
         if found.is_empty() { Err(TlsError::Versions(self.versions.join(", "))) } else { Ok(found) }
     }
 
-    fn provider(&self) -> Result<Arc<CryptoProvider>, TlsError> {
+    /// The algorithms, with these cipher suites alone.
+    ///
+    /// # Errors
+    /// None of them exists.
+    pub fn provider(&self) -> Result<Arc<CryptoProvider>, TlsError> {
         #[expect(
             deprecated,
             reason = "it has no exchange of keys that a quantum computer could not undo; the one that has takes minutes to build"
@@ -132,7 +136,13 @@ impl ServerSide {
                 }))
             }
         };
-        Ok(Arc::new(builder.with_cert_resolver(Arc::new(ByName(keys)))))
+        let mut config = builder.with_cert_resolver(Arc::new(ByName(keys)));
+        if self.client_auth != ClientAuth::None {
+            // A resumed session shows no certificate, so one that has expired since would still count.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
+        Ok(Arc::new(config))
     }
 }
 
@@ -172,9 +182,19 @@ impl ClientSide {
     /// # Errors
     /// Why it cannot be.
     pub fn build(&self) -> Result<Arc<ClientConfig>, TlsError> {
+        self.build_refusing(&[])
+    }
+
+    /// As [`ClientSide::build`], and servers with a certificate in these lists are refused.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn build_refusing(&self, revoked: &[CertificateRevocationListDer<'static>]) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = self.ciphers.provider()?;
-        let by_authority =
-            WebPkiServerVerifier::builder_with_provider(authorities(&self.trusted), provider.clone()).build();
+        let by_authority = WebPkiServerVerifier::builder_with_provider(authorities(&self.trusted), provider.clone())
+            .with_crls(revoked.iter().cloned())
+            .allow_unknown_revocation_status()
+            .build();
         let by_authority = by_authority.map_err(|error| TlsError::Trust(error.to_string()))?;
         let verifier =
             Brokers { by_authority, known: Known(self.trusted.clone()), checks_names: self.checks_names };

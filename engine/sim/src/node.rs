@@ -12,8 +12,9 @@ use engine::base::{CoreId, Signal};
 use engine::config::{BrokerSettings, Layer, Listener, Origin};
 use engine::io::DiskResult;
 use engine::node::{
-    Booted, Client, Control, Core, Given, Handled, Handler, LastWrite, Link, Membership, Moving, Outbox,
-    PeerSetup, Piece, Reason, Service, Setup, Sizes, Standing, TightCores, boot, find_cluster, open_core,
+    Booted, Client, Clients, Control, Core, Given, Handled, Handler, LastWrite, Link, Membership, Moving,
+    Outbox, PeerSetup, Piece, Reason, Service, Setup, Sizes, Standing, TightCores, boot, find_cluster,
+    open_core,
 };
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
@@ -80,6 +81,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
             copy_bytes: 16 << 20,
             dedupe_bytes_max: 1 << 20,
         },
+        clients: Arc::new(Clients::new(Uuid::from_u128(13))),
         standing: Arc::new(Standing::default()),
         writes: LastWrite::default(),
         tight_cores: TightCores::default(),
@@ -195,7 +197,7 @@ impl SimNode {
         }
         self.lines.open.borrow_mut().insert(number, line.clone());
         let peer = SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), number as u16));
-        let client = Client { peer, listener: 0, moved: None };
+        let client = Client { peer, listener: 0, moved: None, known: None };
         self.world.spawn(serve(self.cores[core].clone(), line.clone(), client));
         Connection { line, correlation: 0 }
     }
@@ -308,7 +310,7 @@ impl Link for Socketed {
 /// Serves a connection on one core until it ends, or goes to another.
 async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
     let handler = Handler::new(core.clone());
-    let mut session = handler.open(client);
+    let mut session = handler.open(client.clone());
     let out = Rc::new(Outgoing::new(core.buffers.clone()));
     let link = Rc::new(Socketed { out: Rc::downgrade(&out), line: line.clone() });
     let weak: Weak<Socketed> = Rc::downgrade(&link);
@@ -321,7 +323,8 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
             Ok(Handled::BelongsTo(home)) => {
                 out.flush();
                 out.until_empty().await;
-                let client = Client { moved: Some(core.monotonic()), ..client };
+                let known = handler.known(&session);
+                let client = Client { moved: Some(core.monotonic()), known, ..client };
                 handler.send(home, Moving { socket: Socket(line.number), client, received: frame });
                 return;
             }

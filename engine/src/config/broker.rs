@@ -13,6 +13,7 @@ use super::given::{Defaults, Given, Layer, Origin};
 use super::group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 use super::listener::{self, Listener};
 use super::peers::{self, PeerSettings};
+use super::security::{self, SecuritySettings};
 use super::tables;
 use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
@@ -33,6 +34,10 @@ pub struct BrokerSettings {
     given: BTreeMap<&'static str, Vec<Given>>,
     /// Names that were set while brokers ran and that nobody knows here: for a plug-in or for the next version.
     unknown: BTreeMap<String, Origin>,
+    /// What was set for one listener alone.
+    of_listeners: BTreeMap<String, String>,
+    /// What listeners want of their clients, and who may do what.
+    pub security: SecuritySettings,
     /// `node.id`.
     pub node_id: NodeId,
     /// `listeners`: at least one, names differ.
@@ -112,8 +117,13 @@ impl BrokerSettings {
     /// included.
     pub fn parse(layers: &[Layer]) -> Result<BrokerSettings, ConfigError> {
         let mut given: BTreeMap<&'static str, Vec<Given>> = BTreeMap::new();
+        let mut of_listeners = BTreeMap::new();
         for layer in layers {
             for (name, value) in &layer.values {
+                if tables::check_of_listener(name, value)? {
+                    of_listeners.insert(name.clone(), value.trim().to_owned());
+                    continue;
+                }
                 let def = tables::find(name, value)?;
                 let value = value.trim().to_owned();
                 def.check(&value)?;
@@ -126,7 +136,7 @@ impl BrokerSettings {
                 given.entry(name).or_default().push(Given { value, origin: layer.origin });
             }
         }
-        BrokerSettings::resolve(given, BTreeMap::new())
+        BrokerSettings::resolve(given, BTreeMap::new(), of_listeners)
     }
 
     /// These settings with others above them that were altered while brokers ran: for all
@@ -155,7 +165,7 @@ impl BrokerSettings {
             }
         }
         given.retain(|_, list| !list.is_empty());
-        BrokerSettings::resolve(given, unknown)
+        BrokerSettings::resolve(given, unknown, self.of_listeners.clone())
     }
 
     /// As [`BrokerSettings::with_dynamic`], of settings that were stored by other rules: each that does not
@@ -303,6 +313,7 @@ impl BrokerSettings {
     fn resolve(
         mut given: BTreeMap<&'static str, Vec<Given>>,
         unknown: BTreeMap<String, Origin>,
+        of_listeners: BTreeMap<String, String>,
     ) -> Result<BrokerSettings, ConfigError> {
         for list in given.values_mut() {
             // Stable, so that of two layers with one origin the later wins.
@@ -327,7 +338,8 @@ impl BrokerSettings {
         let controllers = text("controller.listener.names").unwrap_or_default();
         let listeners = listener::parse_listeners(text("listeners").unwrap_or_default(), controllers)?;
         let map = text("listener.security.protocol.map").unwrap_or_default();
-        listener::check_protocols(&listeners, map)?;
+        let of_all = |name: &str| text(name).map(str::to_owned);
+        let security = security::resolve(&listeners, map, &of_all, &of_listeners)?;
         let advertised = listener::parse_advertised(text("advertised.listeners"), &listeners, controllers)?;
         let [listen, secret, voters, servers] =
             [peers::LISTEN, peers::SECRET, peers::VOTERS, peers::BOOTSTRAP]
@@ -430,8 +442,10 @@ impl BrokerSettings {
                 state_min_isr: long("transaction.state.log.min.isr").min(i16::MAX.into()) as i16,
                 state_segment_bytes: (int("transaction.state.log.segment.bytes") as i32).max(1 << 20),
             },
+            security,
             given,
             unknown,
+            of_listeners,
         };
         topic::parse(&BTreeMap::new(), &settings)?;
         Ok(settings)

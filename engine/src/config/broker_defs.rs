@@ -236,7 +236,7 @@ pub(super) const DEFS: &[Def] = &[
         "listener.security.protocol.map",
         Kind::Text,
         Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),
-        "Which protocol each listener name stands for, as NAME:PROTOCOL. Listeners can only be PLAINTEXT so far.",
+        "Which protocol each listener name stands for, as NAME:PROTOCOL: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.",
     )
     .fixed(),
     Def::new(

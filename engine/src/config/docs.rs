@@ -26,7 +26,9 @@ of Kafka's own |
 `ringlog serve --list-settings` prints them all with the values that hold and where those come from.
 
 A `server.properties` is taken as it is. What has no effect here is named in one warning at the start, unknown names
-too; what asks for encryption, logins or permissions is refused. Without `listeners` such a broker listens on every
+too; what asks for a plug-in in Java is refused. Settings of encryption and logins (`ssl.*`, `sasl.*`) may be set for one listener \
+alone, as
+`listener.name.NAME.ssl.keystore.location`. Without `listeners` such a broker listens on every
 interface, port 9092, as Kafka does. Listeners in `controller.listener.names` are not opened.
 
 The environment of Kafka's container images (`KAFKA_NUM_PARTITIONS=4`, `KAFKA_CFG_NUM_PARTITIONS=4`) is taken too, below our

@@ -22,12 +22,13 @@ const METRICS: Support = Support::NoEffect("metrics are read from admin.listen")
 const ONE_DIRECTORY: Support = Support::NoEffect("there is one data directory");
 const ONE_LIMIT: Support = Support::NoEffect("max.connections.per.ip holds for every address");
 const ONE_NODE: Support = Support::NoEffect("brokers keep their metadata in a way of their own");
+const PEERS: Support = Support::NoEffect("brokers talk to each other at interbroker.listen alone");
 const PLUGINS: Support = Support::NoEffect("values stand in the file itself");
 const PURGATORY: Support = Support::NoEffect("what waits is forgotten when it is answered");
 const QUEUES: Support = Support::NoEffect("net.receive_bytes bounds what waits");
-const QUOTAS: Support = Support::NoEffect("quotas do not exist yet");
+const QUOTAS: Support = Support::NoEffect("what is taken is spread evenly, without windows");
 const REPLICATION: Support = Support::NoEffect("replication does not heed it yet");
-const SECURITY: Support = Support::NoEffect("listeners are PLAINTEXT, and nobody logs in");
+const SECURITY: Support = Support::NoEffect("it belongs to Java, to Kerberos or to what does not exist here");
 const SHARE_GROUPS: Support = Support::NoEffect("share groups do not exist yet");
 const STREAMS_GROUPS: Support = Support::NoEffect("streams groups do not exist yet");
 const TIERING: Support = Support::NoEffect("tiered storage does not exist yet");
@@ -60,7 +61,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("broker.heartbeat.interval.ms", int(i32::MIN), Some("2000"), ONE_NODE),
     kept("broker.session.timeout.ms", int(i32::MIN), Some("9000"), ONE_NODE),
     kept("config.providers", Kind::List(&[]), Some(""), PLUGINS).dynamic(),
-    kept("connections.max.reauth.ms", long(i64::MIN), Some("0"), SECURITY),
     kept("controlled.shutdown.enable", Kind::Bool, Some("true"), REPLICATION),
     kept("controller.quorum.append.linger.ms", int(0), Some("25"), ONE_NODE),
     kept("controller.quorum.bootstrap.servers", Kind::List(&[]), Some(""), JOINS),
@@ -78,6 +78,7 @@ pub(super) const DEFS: &[Def] = &[
     kept("delegation.token.expiry.check.interval.ms", long(1), Some("3600000"), SECURITY),
     kept("delegation.token.expiry.time.ms", long(1), Some("86400000"), SECURITY),
     kept("delegation.token.max.lifetime.ms", long(1), Some("604800000"), SECURITY),
+    kept("delegation.token.secret.key", Kind::Password, None, SECURITY),
     kept("delete.records.purgatory.purge.interval.requests", int(i32::MIN), Some("1"), PURGATORY),
     kept("early.start.listeners", Kind::List(&[]), None, ONE_NODE),
     kept("errors.deadletterqueue.auto.create.topics.enable", Kind::Bool, Some("false"), SHARE_GROUPS).dynamic(),
@@ -230,20 +231,16 @@ pub(super) const DEFS: &[Def] = &[
     kept("sasl.oauthbearer.assertion.template.file", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.client.credentials.client.id", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.client.credentials.client.secret", Kind::Password, None, SECURITY),
-    kept("sasl.oauthbearer.clock.skew.seconds", int(i32::MIN), Some("30"), SECURITY),
-    kept("sasl.oauthbearer.expected.audience", Kind::List(&[]), Some(""), SECURITY),
-    kept("sasl.oauthbearer.expected.issuer", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.jwks.endpoint.refresh.ms", long(i64::MIN), Some("3600000"), SECURITY),
     kept("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", long(i64::MIN), Some("10000"), SECURITY),
     kept("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", long(i64::MIN), Some("100"), SECURITY),
-    kept("sasl.oauthbearer.jwks.endpoint.url", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.jwt.retriever.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"), SECURITY),
     kept("sasl.oauthbearer.jwt.validator.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), SECURITY),
     kept("sasl.oauthbearer.scope", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.scope.claim.name", Kind::Text, Some("scope"), SECURITY),
-    kept("sasl.oauthbearer.sub.claim.name", Kind::Text, Some("sub"), SECURITY),
     kept("sasl.oauthbearer.token.endpoint.url", Kind::Text, None, SECURITY),
     kept("sasl.server.max.receive.size", int(i32::MIN), Some("524288"), SECURITY),
+    kept("security.inter.broker.protocol", Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Some("PLAINTEXT"), PEERS),
     kept("security.providers", Kind::Text, None, SECURITY),
     kept("share.coordinator.append.linger.ms", int(-1), Some("-1"), SHARE_GROUPS),
     kept("share.coordinator.cached.buffer.max.bytes", int(524_288), Some("1048588"), SHARE_GROUPS).dynamic(),
@@ -262,12 +259,9 @@ pub(super) const DEFS: &[Def] = &[
     kept("socket.listen.backlog.size", int(1), Some("50"), QUEUES),
     kept("ssl.allow.dn.changes", Kind::Bool, Some("false"), SECURITY),
     kept("ssl.allow.san.changes", Kind::Bool, Some("false"), SECURITY),
-    kept("ssl.cipher.suites", Kind::List(&[]), Some(""), SECURITY).dynamic(),
-    kept("ssl.enabled.protocols", Kind::List(&[]), Some("TLSv1.2,TLSv1.3"), SECURITY).dynamic(),
     kept("ssl.endpoint.identification.algorithm", Kind::Text, Some("https"), SECURITY).dynamic(),
     kept("ssl.keymanager.algorithm", Kind::Text, Some("SunX509"), SECURITY).dynamic(),
     kept("ssl.keystore.type", Kind::Text, Some("JKS"), SECURITY).dynamic(),
-    kept("ssl.principal.mapping.rules", Kind::Text, Some("DEFAULT"), SECURITY),
     kept("ssl.protocol", Kind::Text, Some("TLSv1.3"), SECURITY).dynamic(),
     kept("ssl.provider", Kind::Text, None, SECURITY).dynamic(),
     kept("ssl.secure.random.implementation", Kind::Text, None, SECURITY).dynamic(),

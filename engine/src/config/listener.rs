@@ -147,30 +147,3 @@ pub(super) fn parse_advertised(
     }
     Ok(out)
 }
-
-/// Checks that every listener's protocol is one that exists.
-pub(super) fn check_protocols(listeners: &[Listener], map: &str) -> Result<(), ConfigError> {
-    const SETTING: &str = "listener.security.protocol.map";
-    let refuse = |reason: String| Err(ConfigError::new(SETTING, map, reason));
-    let mut protocols: Vec<(&str, &str)> = Vec::new();
-    for item in list_items(map) {
-        match item.split_once(':') {
-            Some((name, protocol)) => protocols.push((name.trim(), protocol.trim())),
-            None => return refuse(format!("{item:?} is not NAME:PROTOCOL")),
-        }
-    }
-    for listener in listeners {
-        let name = &listener.name;
-        match protocols.iter().find(|(of, _)| name.eq_ignore_ascii_case(of)) {
-            Some((_, protocol)) if protocol.eq_ignore_ascii_case("PLAINTEXT") => {}
-            Some((_, protocol)) => {
-                return refuse(format!(
-                    "{protocol} does not exist yet, only PLAINTEXT does: take listener {name} out, or make it \
-                     {name}:PLAINTEXT where nobody can listen in"
-                ));
-            }
-            None => return refuse(format!("listener {name} has no protocol; add {name}:PLAINTEXT")),
-        }
-    }
-    Ok(())
-}

@@ -10,7 +10,7 @@
 //!
 //! Invariants: an unknown name is an error with a suggestion, except where newer clients and tools name what they
 //! know (see [`broker::BrokerSettings::alter`]); a value that asks for what does not exist and would be missed
-//! (encryption) is refused with the reason; what is stored has passed its definition's check.
+//! (rules of a plug-in) is refused with the reason; what is stored has passed its definition's check.
 
 mod alter;
 pub mod broker;
@@ -29,6 +29,8 @@ pub mod own_group;
 mod peers;
 mod promised_defs;
 mod ringlog_defs;
+mod security;
+mod security_defs;
 mod suggest;
 mod tables;
 #[cfg(test)]
@@ -47,6 +49,7 @@ pub use group::GroupOverrides;
 pub use group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 pub use listener::Listener;
 pub use peers::{PeerSettings, address};
+pub use security::{Hidden, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings, TokenSettings};
 pub use topic::{Cleanup, TopicSettings};
 pub use transaction::TransactionSettings;
 

@@ -140,6 +140,13 @@ pub(super) const DEFS: &[Def] = &[
          refused before the disk does.",
     ),
     Def::new(
+        "ringlog.ssl.crl.location",
+        Kind::Text,
+        None,
+        "A PEM file with lists of client certificates that their authorities have taken back. It is read again when it changes.",
+    )
+    .fixed(),
+    Def::new(
         "server.cores",
         Kind::Text,
         Some("auto"),

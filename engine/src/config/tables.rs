@@ -3,11 +3,12 @@
 use std::sync::LazyLock;
 
 use super::def::{self, ConfigError, Def};
-use super::{broker_defs, kept_defs, promised_defs, ringlog_defs, suggest};
+use super::{broker_defs, kept_defs, promised_defs, ringlog_defs, security, security_defs, suggest};
 
-/// What each table holds: settings of Kafka that work here, that change nothing, and that would promise what does
-/// not exist; settings of our own.
-const TABLES: [&[Def]; 4] = [broker_defs::DEFS, kept_defs::DEFS, promised_defs::DEFS, ringlog_defs::DEFS];
+/// What each table holds: settings of Kafka that work here, those of security among them, that change nothing, and that would
+/// promise what does not exist; settings of our own.
+const TABLES: [&[Def]; 5] =
+    [broker_defs::DEFS, security_defs::DEFS, kept_defs::DEFS, promised_defs::DEFS, ringlog_defs::DEFS];
 
 static ALL: LazyLock<Vec<&'static Def>> = LazyLock::new(|| {
     let mut all: Vec<&Def> = TABLES.into_iter().flatten().collect();
@@ -71,14 +72,18 @@ pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, Conf
     }
 }
 
-/// Checks a setting for one listener, `listener.name.NAME.SETTING`: only PLAINTEXT exists.
+/// Checks a setting for one listener, `listener.name.NAME.SETTING`: whether it is one that works here.
 ///
 /// # Errors
-/// One that asks for encryption, logins or permissions.
-pub fn check_of_listener(name: &str, value: &str) -> Result<(), ConfigError> {
-    let Some(rest) = name.strip_prefix("listener.name.") else { return Ok(()) };
+/// A value that cannot be, or one that would promise what does not exist.
+pub fn check_of_listener(name: &str, value: &str) -> Result<bool, ConfigError> {
+    let named = |e: ConfigError| ConfigError { name: name.to_owned(), ..e };
+    if let Some(def) = security::of_listener(name) {
+        return def.check(value.trim()).map(|()| true).map_err(named);
+    }
+    let Some(rest) = name.strip_prefix("listener.name.") else { return Ok(false) };
     match promised_defs::DEFS.iter().find(|def| rest.ends_with(&format!(".{}", def.name))) {
-        None => Ok(()),
-        Some(def) => def.check(value).map_err(|e| ConfigError { name: name.to_owned(), ..e }),
+        None => Ok(false),
+        Some(def) => def.check(value).map(|()| false).map_err(named),
     }
 }

@@ -1,11 +1,12 @@
 //! The cluster at one moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::access::{Acl, Credentials, Quotas};
 use super::broker::{Broker, BrokerSession};
 use super::record::{ConfigResource, MetadataRecord, PartitionState};
 use super::voters::VoterSet;
@@ -83,6 +84,9 @@ struct State {
     next_producer_id: i64,
     voters: Option<VoterSet>,
     features: BTreeMap<String, u16>,
+    acls: Arc<BTreeSet<Acl>>,
+    credentials: Arc<Credentials>,
+    quotas: Arc<Quotas>,
 }
 
 /// The feature that says how transactions end.
@@ -203,6 +207,24 @@ impl Image {
         level.min(TRANSACTION_VERSION_MAX) as i16
     }
 
+    /// Who may do what. Another one whenever it changes.
+    #[must_use]
+    pub fn acls(&self) -> &Arc<BTreeSet<Acl>> {
+        &self.0.acls
+    }
+
+    /// Who proves which password how.
+    #[must_use]
+    pub fn credentials(&self) -> &Credentials {
+        &self.0.credentials
+    }
+
+    /// How much each may take. Another one whenever it changes.
+    #[must_use]
+    pub fn quotas(&self) -> &Arc<Quotas> {
+        &self.0.quotas
+    }
+
     /// The first producer id that nobody was given.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
@@ -283,6 +305,31 @@ impl Image {
                     }
                 }
             }
+            MetadataRecord::AclAdded { acl } => {
+                Arc::make_mut(&mut state.acls).insert(acl.clone());
+            }
+            MetadataRecord::AclRemoved { acl } => {
+                Arc::make_mut(&mut state.acls).remove(acl);
+            }
+            MetadataRecord::CredentialSet { key, credential } => {
+                Arc::make_mut(&mut state.credentials).insert(key.clone(), credential.clone());
+            }
+            MetadataRecord::CredentialRemoved { key } => {
+                Arc::make_mut(&mut state.credentials).remove(key);
+            }
+            MetadataRecord::QuotaSet { entity, name, amount } => {
+                let quotas = Arc::make_mut(&mut state.quotas);
+                quotas.entry(entity.clone()).or_default().insert(name.clone(), *amount);
+            }
+            MetadataRecord::QuotaRemoved { entity, name } => {
+                let quotas = Arc::make_mut(&mut state.quotas);
+                if let Some(amounts) = quotas.get_mut(entity) {
+                    amounts.remove(name);
+                    if amounts.is_empty() {
+                        quotas.remove(entity);
+                    }
+                }
+            }
         }
         Ok(())
     }
@@ -336,6 +383,18 @@ impl Image {
                 .iter()
                 .map(|(name, &level)| MetadataRecord::FeatureSet { name: name.clone(), level }),
         );
+        out.extend(state.acls.iter().map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }));
+        out.extend(state.credentials.iter().map(|(key, credential)| MetadataRecord::CredentialSet {
+            key: key.clone(),
+            credential: credential.clone(),
+        }));
+        for (entity, amounts) in &*state.quotas {
+            out.extend(amounts.iter().map(|(name, &amount)| MetadataRecord::QuotaSet {
+                entity: entity.clone(),
+                name: name.clone(),
+                amount,
+            }));
+        }
         if state.next_producer_id > 0 {
             out.push(MetadataRecord::ProducerIdsAllocated {
                 node: NodeId(-1),

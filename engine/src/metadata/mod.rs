@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `image` | topics, partitions, brokers, settings, producer ids, at one moment |
 //! | `broker` | a broker as the cluster knows it |
+//! | `access` | who may do what, who can log in, how much each may take |
 //! | `voters` | who votes on all of this, once that has changed |
 //! | `record` | one change, and its bytes |
 //! | `bytes` | numbers, strings and lists in those bytes |
@@ -19,6 +20,7 @@
 //! nothing; entries carry (term, index) and are what the [quorum](crate::quorum) replicates and commits, a single node being a
 //! quorum of one.
 
+mod access;
 mod ballot;
 mod broker;
 pub(crate) mod bytes;
@@ -32,6 +34,10 @@ pub mod storage;
 mod tests;
 mod voters;
 
+pub use access::{
+    Acl, Amount, CLUSTER_NAME, CredentialKey, Credentials, Operation, PatternType, QuotaEntity, Quotas,
+    Quoted, ResourceType, WILDCARD,
+};
 pub use ballot::{Ballot, decode_ballot, encode_ballot};
 pub use broker::{Broker, BrokerSession, Endpoint};
 pub use bytes::Malformed;

@@ -18,18 +18,31 @@
 //! | 14 | broker unregistered | i32 node |
 //! | 15 | voters changed | two lists of {i32 node, uuid directory}: the voters, and while they change those before |
 //! | 16 | feature set | name string, u16 level |
+//! | 17 | acl added | entry |
+//! | 18 | acl removed | entry |
+//! | 19 | credential set | key, u32 iterations, {u16 length, bytes} of salt, stored key and server key |
+//! | 20 | credential removed | key |
+//! | 21 | quota set | entity, name string, f64 amount |
+//! | 22 | quota removed | entity, name string |
 //!
 //! A partition's state is {list of i32 replicas, list of i32 in-sync replicas, i32 leader (−1 = none),
 //! i32 leader epoch, i32 partition epoch, u16 core}. A resource is {u8 1, topic uuid}, {u8 2, i32 node}
-//! or {u8 3} for all brokers. A kind or version that is not in this table is an error: a newer
+//! or {u8 3} for all brokers. An entry is {u8 resource type, u8 pattern type, u8 operation, u8 is allowed, name string, principal
+//! string, host string}, a key {u8 1 for SHA-256 or 2 for SHA-512, user string}, an entity user, client id and address, each {u8 0}
+//! for none, {u8 1} for the default or {u8 2, string}. A kind or version that is not in this table is an error: a newer
 //! version wrote it, and to skip it would be to forget it.
 //!
 //! Kinds 4 and 5 have a version 2 for a partition whose replicas are on their way to other brokers: as version 1, and then
 //! {list of i32 from, list of i32 to}. They have a version 3 for a partition that had an unclean election: as version 2, with empty lists
 //! where nothing is under way, and then {i32 leader epoch}. All others are written as version 1.
 
+use auth::scram::Credential;
 use uuid::Uuid;
 
+use super::access::{
+    Acl, Amount, CredentialKey, QuotaEntity, put_acl, put_amount, put_credential, put_credential_key,
+    put_entity, take_acl, take_amount, take_credential, take_credential_key, take_entity,
+};
 use super::broker::{Broker, BrokerSession, Endpoint};
 use super::bytes::{Malformed, Reader, put_list, put_string};
 use super::voters::{VoterSet, put_replicas, take_replicas};
@@ -138,6 +151,12 @@ pub enum MetadataRecord {
     BrokerUnregistered { node: NodeId },
     VotersChanged { set: VoterSet },
     FeatureSet { name: String, level: u16 },
+    AclAdded { acl: Acl },
+    AclRemoved { acl: Acl },
+    CredentialSet { key: CredentialKey, credential: Credential },
+    CredentialRemoved { key: CredentialKey },
+    QuotaSet { entity: QuotaEntity, name: String, amount: Amount },
+    QuotaRemoved { entity: QuotaEntity, name: String },
 }
 
 impl MetadataRecord {
@@ -213,6 +232,21 @@ impl MetadataRecord {
                 put_string(out, name);
                 out.extend_from_slice(&level.to_be_bytes());
             }
+            MetadataRecord::AclAdded { acl } | MetadataRecord::AclRemoved { acl } => put_acl(out, acl),
+            MetadataRecord::CredentialSet { key, credential } => {
+                put_credential_key(out, key);
+                put_credential(out, credential);
+            }
+            MetadataRecord::CredentialRemoved { key } => put_credential_key(out, key),
+            MetadataRecord::QuotaSet { entity, name, amount } => {
+                put_entity(out, entity);
+                put_string(out, name);
+                put_amount(out, *amount);
+            }
+            MetadataRecord::QuotaRemoved { entity, name } => {
+                put_entity(out, entity);
+                put_string(out, name);
+            }
         }
     }
 
@@ -266,6 +300,19 @@ impl MetadataRecord {
                 set: VoterSet { voters: take_replicas(&mut r)?, outgoing: take_replicas(&mut r)? },
             },
             16 => MetadataRecord::FeatureSet { name: r.string()?, level: r.u16()? },
+            17 => MetadataRecord::AclAdded { acl: take_acl(&mut r)? },
+            18 => MetadataRecord::AclRemoved { acl: take_acl(&mut r)? },
+            19 => MetadataRecord::CredentialSet {
+                key: take_credential_key(&mut r)?,
+                credential: take_credential(&mut r)?,
+            },
+            20 => MetadataRecord::CredentialRemoved { key: take_credential_key(&mut r)? },
+            21 => MetadataRecord::QuotaSet {
+                entity: take_entity(&mut r)?,
+                name: r.string()?,
+                amount: take_amount(&mut r)?,
+            },
+            22 => MetadataRecord::QuotaRemoved { entity: take_entity(&mut r)?, name: r.string()? },
             _ => return Err(Malformed::UnknownRecord { kind, version }),
         };
         r.end()?;
@@ -302,6 +349,12 @@ impl MetadataRecord {
             MetadataRecord::BrokerUnregistered { .. } => 14,
             MetadataRecord::VotersChanged { .. } => KIND_OF_VOTERS,
             MetadataRecord::FeatureSet { .. } => 16,
+            MetadataRecord::AclAdded { .. } => 17,
+            MetadataRecord::AclRemoved { .. } => 18,
+            MetadataRecord::CredentialSet { .. } => 19,
+            MetadataRecord::CredentialRemoved { .. } => 20,
+            MetadataRecord::QuotaSet { .. } => 21,
+            MetadataRecord::QuotaRemoved { .. } => 22,
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::config::{BrokerSettings, ConfigError, TopicSettings, topic};
 use crate::group::partition_of;
 use crate::metadata::{ConfigResource, Image, Partition, Topic};
 use crate::partition::HostedPartition;
+use crate::security::Authorizer;
 
 /// A topic and what its settings come to.
 #[derive(Debug)]
@@ -43,6 +44,7 @@ pub struct Catalog {
     broker: BrokerSettings,
     /// Settings of brokers altered at run time that are not valid any more, and not in force.
     ignored: Vec<ConfigError>,
+    authorizer: Option<Rc<Authorizer>>,
     by_name: FxHashMap<Rc<str>, Rc<TopicEntry>>,
     by_id: FxHashMap<TopicId, Rc<TopicEntry>>,
 }
@@ -71,6 +73,15 @@ impl Catalog {
                 tracing::error!(%error, "a setting altered at run time is not valid any more: ignored");
             }
         }
+        let authorizer = match old.filter(|old| Arc::ptr_eq(old.image.acls(), image.acls())) {
+            Some(old) => old.authorizer.clone(),
+            None => {
+                let security = &broker.security;
+                let rules =
+                    || Authorizer::new(&**image.acls(), security.super_users.clone(), security.is_open);
+                security.authorizes.then(|| Rc::new(rules()))
+            }
+        };
         let old = old.filter(|o| o.broker == broker);
         let mut by_name = FxHashMap::default();
         let mut by_id = FxHashMap::default();
@@ -80,13 +91,19 @@ impl Catalog {
             by_name.insert(Rc::from(topic.name.as_str()), entry.clone());
             by_id.insert(topic.id, entry);
         }
-        Catalog { image, broker, ignored, by_name, by_id }
+        Catalog { image, broker, ignored, authorizer, by_name, by_id }
     }
 
     /// Settings of topics and brokers that are stored, but not valid any more and so not in force.
     #[must_use]
     pub fn ignored(&self) -> usize {
         self.ignored.len() + self.topics().map(|e| e.ignored).sum::<usize>()
+    }
+
+    /// Who may do what; `None` where everybody may do everything.
+    #[must_use]
+    pub fn authorizer(&self) -> Option<&Rc<Authorizer>> {
+        self.authorizer.as_ref()
     }
 
     /// The image.

@@ -97,6 +97,8 @@ pub struct Core<R: Runtime> {
     pub(super) followed: Signal,
     /// Says of requests that do not parse.
     pub(crate) told: Seldom,
+    /// Says of clients that were refused.
+    pub(crate) refusals: Rc<Seldom>,
 }
 
 impl<R: Runtime> Core<R> {
@@ -140,6 +142,7 @@ impl<R: Runtime> Core<R> {
             stopping: Cell::new(false),
             followed: Signal::new(),
             told: Seldom::default(),
+            refusals: Rc::default(),
             node,
         })
     }

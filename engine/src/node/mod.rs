@@ -11,6 +11,7 @@
 //! | `reads` | what a fetch is given, and from where |
 //! | `coordinators` | where what is coordinated lives: decided by a machine, kept in a partition |
 //! | `groups`, `transactions` | the two kinds of that |
+//! | `clients` | what all cores share to know clients |
 //! | `control`, `changes` | changes of the cluster: decided, made durable, told to every core, then answered |
 //! | `core`, `process` | what one core has, and what all of them know |
 //! | `cluster` | several brokers are one: founding, the quorum at work, who is there |
@@ -30,6 +31,7 @@
 
 mod catalog;
 mod changes;
+mod clients;
 mod cluster;
 mod connection;
 mod control;
@@ -55,9 +57,10 @@ mod turns;
 mod view;
 
 pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
+pub use clients::Clients;
 pub use cluster::founding::{Membership, MembershipError, find_cluster};
 pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceivePlace};
-pub use connection::client::{Client, Handled, Moving, Service};
+pub use connection::client::{Client, Handled, Known, Moving, Service};
 pub use connection::leases::{Held, LeaseBudget, LeaseGuard, TightCores};
 pub use connection::outbox::{Link, Outbox, Slot};
 pub use connection::piece::Piece;

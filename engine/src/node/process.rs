@@ -7,6 +7,7 @@ use uuid::Uuid;
 use crate::base::{CoreId, NodeId};
 use crate::config::{BrokerSettings, Listener};
 use crate::metadata::{Partition, ReplicaKey};
+use crate::node::clients::Clients;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::standing::Standing;
 
@@ -35,6 +36,8 @@ pub struct Node {
     pub slots: ConnectionSlots,
     /// Nothing is taken: see `server.read_only`.
     pub read_only: bool,
+    /// What it knows clients by.
+    pub clients: Arc<Clients>,
     /// Whether its data is still there.
     pub standing: Arc<Standing>,
 }

@@ -41,7 +41,7 @@ pub use api::{
     alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials, api_versions,
     consumer_group_describe, consumer_group_heartbeat, create_acls, create_partitions, create_topics,
     delete_acls, delete_groups, delete_records, delete_topics, describe_acls, describe_client_quotas,
-    describe_cluster, describe_configs, describe_delegation_token, describe_groups, describe_log_dirs,
+    describe_cluster, describe_configs, create_delegation_token, renew_delegation_token, expire_delegation_token, describe_delegation_token, describe_groups, describe_log_dirs,
     describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
     describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
     incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,

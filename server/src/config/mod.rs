@@ -210,8 +210,8 @@ fn of_kafkas_file(
 ) -> Result<BTreeMap<String, String>, Refused> {
     let mut values = BTreeMap::new();
     for (name, value) in settings {
-        broker::check_of_listener(&name, &value).map_err(|e| Refused(e.to_string()))?;
-        if broker::def(&name).is_none() {
+        let is_of_listener = broker::check_of_listener(&name, &value).map_err(|e| Refused(e.to_string()))?;
+        if broker::def(&name).is_none() && !is_of_listener {
             unknown.push(name);
         } else if let Some((provider, _)) = value.split_once("${").and_then(|(_, rest)| rest.split_once(':'))
         {

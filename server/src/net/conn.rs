@@ -12,7 +12,7 @@ use engine::base::{Instant, Signal};
 use store::runtime::spawn;
 
 use super::Net;
-use super::socket::{RingSocket, Socket};
+use super::socket::{AnySocket, Socket};
 use crate::runtime::{Client, Link, Outbox, Reason, begin_work, clock, fair};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +38,7 @@ const SENT_AT_ONCE_MAX: usize = 2 * 1024 * 1024;
 /// One client connection, on the core that serves it.
 pub(super) struct Conn {
     pub(super) net: Rc<Net>,
-    pub(super) socket: RingSocket,
+    pub(super) socket: AnySocket,
     pub(super) key: Cell<usize>,
     pub(super) client: Client,
     pub(super) out: Rc<Outbox>,
@@ -69,7 +69,7 @@ pub(super) struct Marks {
 }
 
 impl Conn {
-    pub(super) fn new(net: &Rc<Net>, socket: RingSocket, client: Client) -> Rc<Conn> {
+    pub(super) fn new(net: &Rc<Net>, socket: AnySocket, client: Client) -> Rc<Conn> {
         let now = clock::now().mono;
         let conn = Rc::new(Conn {
             net: net.clone(),

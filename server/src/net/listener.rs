@@ -3,17 +3,20 @@
 use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use auth::rustls::pki_types::CertificateDer;
+use auth::subject::{MappingRules, distinguished_name};
 use rustc_hash::FxHashMap;
 use store::runtime::{Task, sleep, spawn};
 
 use super::Net;
 use super::conn::Conn;
 use super::reader::{End, serve};
-use super::socket::{Door, Listener, RingListener, RingSocket, Socket};
-use crate::runtime::{Client, CoreRuntime, Moving, Reason, Service, begin_work, fair, hint};
+use super::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket, TlsSocket};
+use crate::runtime::{Client, CoreRuntime, Known, Moving, Reason, Service, Who, begin_work, fair, hint};
+use crate::tls::{Live, Session};
 
 /// Connections that the kernel holds for us until we accept them.
 const BACKLOG: i32 = 4096;
@@ -41,6 +44,23 @@ pub struct Limits {
     pub per_ip: usize,
     /// By the files that this process may have open.
     pub descriptors: usize,
+}
+
+/// How a listener's connections are encrypted.
+#[derive(Clone, Debug)]
+pub struct Encryption {
+    /// With what.
+    pub keys: Arc<Live>,
+    /// Who somebody is by the name in his certificate.
+    pub names: MappingRules,
+}
+
+impl Encryption {
+    /// Who showed this certificate; `None` if no rule knows its name.
+    pub(super) fn who(&self, certificate: &CertificateDer<'_>, address: IpAddr) -> Option<Known> {
+        let name = self.names.apply(&distinguished_name(certificate).ok()?)?;
+        Some(Known { who: Who::user(&name, address), mechanism: None })
+    }
 }
 
 /// The limit that a connection met.
@@ -109,17 +129,20 @@ impl Net {
         self: &Rc<Self>,
         door: Door,
         listener: usize,
+        encryption: Option<Encryption>,
         service: S,
     ) -> std::io::Result<Task<()>> {
         let socket = RingListener::listen(door, BACKLOG)?;
         let net = self.clone();
-        Ok(spawn(async move { net.accept_all(&socket, listener, service).await }))
+        let encryption = encryption.map(Rc::new);
+        Ok(spawn(async move { net.accept_all(&socket, listener, encryption, service).await }))
     }
 
     async fn accept_all<S: Service<CoreRuntime>>(
         self: &Rc<Self>,
         socket: &RingListener,
         listener: usize,
+        encryption: Option<Rc<Encryption>>,
         service: S,
     ) {
         let reserve = RefCell::new(std::fs::File::open("/dev/null").ok());
@@ -127,7 +150,7 @@ impl Net {
             let accepted = socket.accept().await;
             let work = begin_work();
             match accepted {
-                Ok((socket, peer)) => self.admit(socket, peer, listener, &service),
+                Ok((socket, peer)) => self.admit(socket, peer, listener, encryption.as_ref(), &service),
                 Err(e) => {
                     let errno = e.raw_os_error();
                     let exhausted = [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOBUFS]
@@ -158,6 +181,7 @@ impl Net {
         socket: RingSocket,
         peer: SocketAddr,
         listener: usize,
+        encryption: Option<&Rc<Encryption>>,
         service: &S,
     ) {
         // An IPv4 client of a socket for both protocols is the same as of one for IPv4.
@@ -167,8 +191,15 @@ impl Net {
             hint::refused(peer, &limit);
             return;
         }
+        let socket = match encryption.map(|encryption| Session::server(encryption.keys.current())) {
+            None => AnySocket::Plain(socket),
+            Some(Ok(session)) => AnySocket::Tls(TlsSocket::new(socket, session)),
+            // Its settings were tried when they were read.
+            Some(Err(_)) => return self.admission.leave(peer.ip()),
+        };
         self.counters.accepts.add(1);
-        self.begin(socket, Client { peer, listener, moved: None }, Vec::new(), service);
+        let client = Client { peer, listener, moved: None, known: None };
+        self.begin(socket, client, encryption.cloned(), Vec::new(), service);
     }
 
     /// Serves a connection that comes from another core.
@@ -178,13 +209,14 @@ impl Net {
             self.counters.closed[Reason::Stopping as usize].add(1);
             return self.admission.leave(client.peer.ip());
         }
-        self.begin(RingSocket::adopt(socket), client, received, service);
+        self.begin(AnySocket::adopt(socket), client, None, received, service);
     }
 
     fn begin<S: Service<CoreRuntime>>(
         self: &Rc<Self>,
-        socket: RingSocket,
+        socket: AnySocket,
         client: Client,
+        encryption: Option<Rc<Encryption>>,
         received: Vec<u8>,
         service: &S,
     ) {
@@ -193,7 +225,7 @@ impl Net {
         let net = self.clone();
         let service = service.clone();
         spawn(async move {
-            let end = serve(conn.clone(), received, service).await;
+            let end = serve(conn.clone(), encryption, received, service).await;
             net.conns.borrow_mut().remove(conn.key.get());
             if end == End::Closed {
                 net.admission.leave(conn.client.peer.ip());

@@ -28,7 +28,7 @@ use std::time::Duration;
 use engine::base::{Instant, Signal};
 use slab::Slab;
 
-pub use listener::{Admission, Limits};
+pub use listener::{Admission, Encryption, Limits};
 
 use crate::runtime::{Buffers, Counters, LeaseBudget, Reason, StageClocks, clock};
 use conn::Conn;

@@ -7,6 +7,7 @@ use engine::base::CoreId;
 
 use super::conn::Conn;
 use super::inbox::Inbox;
+use super::listener::Encryption;
 use super::socket::Socket;
 use crate::runtime::{
     Client, CoreRuntime, Handled, Link, Moving, RECEIVE_BYTES_MIN, Reason, Service, begin_work, clock, fair,
@@ -18,9 +19,6 @@ const LENGTH_BYTES: usize = 4;
 
 /// Requests that go with a connection to another core, in bytes at most: what a quiet one receives with.
 const CARRIED_BYTES_MAX: usize = RECEIVE_BYTES_MIN;
-
-/// The shortest request: API key, version, correlation id.
-const FRAME_BYTES_MIN: usize = 8;
 
 /// What is kept of a frame above the limit, in bytes: whom to answer, and what.
 const START_BYTES: usize = 4096;
@@ -35,8 +33,17 @@ pub(super) enum End {
 }
 
 /// Serves a connection until it ends here. `received` are requests that came with it from another core.
-pub(super) async fn serve<S: Service<CoreRuntime>>(conn: Rc<Conn>, received: Vec<u8>, service: S) -> End {
-    let reason = match read_frames(&conn, received, &service).await {
+pub(super) async fn serve<S: Service<CoreRuntime>>(
+    conn: Rc<Conn>,
+    encryption: Option<Rc<Encryption>>,
+    received: Vec<u8>,
+    service: S,
+) -> End {
+    let read = match greet(&conn, encryption.as_deref()).await {
+        Ok(client) => read_frames(&conn, client, received, &service).await,
+        Err(reason) => Err(reason),
+    };
+    let reason = match read {
         Ok(None) => Reason::Client,
         Ok(Some((home, moving))) => {
             conn.leave();
@@ -53,19 +60,39 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(conn: Rc<Conn>, received: Vec
     End::Closed
 }
 
+/// Waits until both ends have agreed on how it is encrypted: the client, and who it is by its certificate.
+async fn greet(conn: &Conn, encryption: Option<&Encryption>) -> Result<Client, Reason> {
+    let client = conn.client.clone();
+    let Some(encryption) = encryption else { return Ok(client) };
+    let certificate = conn.socket.greet().await.map_err(|error| {
+        if error.kind() == std::io::ErrorKind::InvalidData {
+            conn.net.counters.greetings_bad.add(1);
+            hint::no_agreement(client.peer, &error);
+        }
+        Reason::Login
+    })?;
+    let known = match certificate {
+        None => None,
+        Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(Reason::Login)?),
+    };
+    conn.marks.frame_since.set(Some(clock::now().mono));
+    Ok(Client { known, ..client })
+}
+
 /// Ends with the input, or where the connection belongs to another core.
 async fn read_frames<S: Service<CoreRuntime>>(
     conn: &Rc<Conn>,
+    client: Client,
     received: Vec<u8>,
     service: &S,
 ) -> Result<Option<(CoreId, Moving)>, Reason> {
-    let mut session = service.open(conn.client);
+    let mut session = service.open(client);
     let mut inbox = Inbox::new(&conn.net, received);
     inbox.unpack(conn).await;
     conn.out.received(clock::monotonic());
     let marks = &conn.marks;
     loop {
-        let need = match next_frame(inbox.bytes(), conn)? {
+        let need = match next_frame(inbox.bytes(), conn, service.frame_bytes(&session))? {
             Frame::Whole(len) => {
                 let work = begin_work();
                 marks.busy.set(true);
@@ -89,7 +116,8 @@ async fn read_frames<S: Service<CoreRuntime>>(
                     if conn.is_closed() || conn.net.is_draining() {
                         return Ok(None);
                     }
-                    let client = Client { moved: Some(clock::monotonic()), ..conn.client };
+                    let (moved, known) = (Some(clock::monotonic()), service.known(&session));
+                    let client = Client { moved, known, ..conn.client.clone() };
                     let received = inbox.bytes();
                     if received.len() <= CARRIED_BYTES_MAX
                         && let Ok(socket) = conn.socket.hand_over()
@@ -184,15 +212,16 @@ enum Frame {
     Needs(usize),
 }
 
-fn next_frame(bytes: &[u8], conn: &Conn) -> Result<Frame, Reason> {
+fn next_frame(bytes: &[u8], conn: &Conn, (bytes_min, bytes_max): (usize, usize)) -> Result<Frame, Reason> {
     let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else {
-        return Ok(Frame::Needs(LENGTH_BYTES + FRAME_BYTES_MIN));
+        return Ok(Frame::Needs(LENGTH_BYTES + bytes_min));
     };
     let len = i32::from_be_bytes(*length);
     let len = usize::try_from(len).unwrap_or(usize::MAX);
     // It is key 0, and its versions have one byte.
     let is_produce = rest.first_chunk::<4>().is_some_and(|start| start[..3] == [0, 0, 0]);
-    if len > conn.net.settings.request_bytes_max && len < usize::MAX && is_produce {
+    if len > conn.net.settings.request_bytes_max && len < usize::MAX && is_produce && bytes_max == usize::MAX
+    {
         let start = START_BYTES.min(len);
         return Ok(if rest.len() >= start {
             Frame::TooLarge(len)
@@ -200,7 +229,7 @@ fn next_frame(bytes: &[u8], conn: &Conn) -> Result<Frame, Reason> {
             Frame::Needs(LENGTH_BYTES + start)
         });
     }
-    if len < FRAME_BYTES_MIN || len > conn.net.settings.request_bytes_max {
+    if len < bytes_min || len > conn.net.settings.request_bytes_max.min(bytes_max) {
         hint::foreign_protocol(*length, conn.client.peer);
         conn.net.counters.frames_bad.add(1);
         return Err(Reason::BadFrame);

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{ErrorKind, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
 use std::task::{Poll, ready};
 
 use engine::io::{Link, LinkError};
 use smallvec::SmallVec;
 
-use crate::net::socket::{RingSocket, Socket};
+use crate::net::socket::{AnySocket, Socket};
+use crate::runtime::MovingSocket;
 
 const LENGTH_BYTES: usize = 4;
 
@@ -23,7 +23,7 @@ const UNSEEN_BYTES_MAX: usize = 64 * 1024;
 /// A connection to another broker.
 #[derive(Debug)]
 pub struct PeerLink {
-    socket: RingSocket,
+    socket: AnySocket,
     peer: SocketAddr,
     arriving: RefCell<Arriving>,
 }
@@ -41,13 +41,13 @@ struct Arriving {
 /// A connection on its way to another core.
 #[derive(Debug)]
 pub struct MovingLink {
-    socket: OwnedFd,
+    socket: MovingSocket,
     peer: SocketAddr,
     arriving: Arriving,
 }
 
 impl PeerLink {
-    pub(super) fn new(socket: RingSocket, peer: SocketAddr) -> PeerLink {
+    pub(super) fn new(socket: AnySocket, peer: SocketAddr) -> PeerLink {
         PeerLink { socket, peer, arriving: RefCell::default() }
     }
 }
@@ -57,7 +57,7 @@ impl Link for PeerLink {
 
     fn adopt(moving: MovingLink) -> PeerLink {
         let MovingLink { socket, peer, arriving } = moving;
-        PeerLink { socket: RingSocket::adopt(socket), peer, arriving: RefCell::new(arriving) }
+        PeerLink { socket: AnySocket::adopt(socket), peer, arriving: RefCell::new(arriving) }
     }
 
     fn hand_over(self) -> Result<MovingLink, LinkError> {
@@ -144,7 +144,7 @@ impl Arriving {
 
 /// Ends the connection if whoever sends gives up: a part of the frame may have left.
 struct Torn<'a> {
-    socket: &'a RingSocket,
+    socket: &'a AnySocket,
     waits: bool,
 }
 

@@ -19,7 +19,7 @@ use engine::io::{Address, LinkError, Network};
 
 pub use link::PeerLink;
 
-use crate::net::socket::{Door, Listener, RingListener, RingSocket, Socket};
+use crate::net::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket};
 use crate::runtime::hint;
 use names::Names;
 use store::runtime::sleep;
@@ -56,7 +56,7 @@ impl Network for PeerNetwork {
         // A name may stand for several addresses, of which not every one is listened on.
         for addr in self.names.look_up(to).await.map_err(unreachable)? {
             match RingSocket::dial(addr).await {
-                Ok(socket) => return Ok(PeerLink::new(socket, addr)),
+                Ok(socket) => return Ok(PeerLink::new(AnySocket::Plain(socket), addr)),
                 Err(error) => failed = error,
             }
         }
@@ -67,7 +67,8 @@ impl Network for PeerNetwork {
         loop {
             match self.listener.accept().await {
                 Ok((socket, peer)) => {
-                    return PeerLink::new(socket, SocketAddr::new(peer.ip().to_canonical(), peer.port()));
+                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+                    return PeerLink::new(AnySocket::Plain(socket), peer);
                 }
                 // One that gave up meanwhile is no reason to rest.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}

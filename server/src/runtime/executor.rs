@@ -1,7 +1,6 @@
 //! [`Runtime`] on an executor of `store`.
 
 use std::future::Future;
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use engine::base::{Instant, Now};
@@ -11,7 +10,7 @@ use store::lend::Loan;
 use store::runtime::Task;
 use uuid::Uuid;
 
-use super::clock;
+use super::{MovingSocket, clock};
 
 /// The executor that it is used on: nothing of its own to hold.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,7 +18,7 @@ pub struct CoreRuntime;
 
 impl Runtime for CoreRuntime {
     type Disk = RingDisk;
-    type Socket = OwnedFd;
+    type Socket = MovingSocket;
     type Loan = Loan;
     type Job = Task<()>;
     type Work = store::fairness::Work;

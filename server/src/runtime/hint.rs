@@ -31,6 +31,14 @@ pub(crate) fn foreign_protocol(first: [u8; 4], peer: SocketAddr) {
     }
 }
 
+/// A client and this broker did not agree on how to encrypt.
+pub(crate) fn no_agreement(peer: SocketAddr, error: &std::io::Error) {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    if may(&LAST) {
+        tracing::warn!(%peer, %error, "closed a connection: this port speaks TLS, and they did not agree");
+    }
+}
+
 /// The process has no descriptors left.
 pub(crate) fn out_of_descriptors() {
     static LAST: AtomicU64 = AtomicU64::new(0);

@@ -4,17 +4,21 @@
 //! |---|---|
 //! | `executor` | [`engine::io::Runtime`] on an executor of `store` |
 //! | `clock` | the only place that reads the clocks |
+//! | `moving` | a socket on its way to another core |
 //! | `hint` | log lines that strangers can trigger, at a bounded rate |
 
 pub mod clock;
 mod executor;
 pub(crate) mod hint;
+mod moving;
 
 pub use engine::node::{
-    Client, Counters, Handled, Histograms, LastWrite, LeaseBudget, Link, RECEIVE_BYTES_MIN,
+    Client, Clients, Counters, Handled, Histograms, Known, LastWrite, LeaseBudget, Link, RECEIVE_BYTES_MIN,
     RECEIVE_BYTES_SMALL, Reason, ReceivePlace, Service, Stage, StageClocks, Standing, TightCores,
 };
+pub use engine::security::Who;
 pub use executor::CoreRuntime;
+pub use moving::MovingSocket;
 pub use store::fairness::{Work, begin as begin_work};
 
 /// Record bytes of an answer.

@@ -6,6 +6,7 @@
 //! | `directory` | looks whether the data directory is still there |
 //! | `error` | why a broker does not start, with the exit code |
 //! | `doors` | the ports: every listener on every core |
+//! | `encryption` | the keys of each listener, and who watches their files |
 //! | `node_file` | `node.json` and the mark of a clean stop |
 //! | `memory` | how much memory the process may have, and what of its sizes that leaves |
 //! | `mailboxes` | the ways between cores |
@@ -19,6 +20,7 @@
 mod descriptors;
 mod directory;
 mod doors;
+mod encryption;
 mod error;
 mod mailboxes;
 mod memory;
@@ -43,7 +45,8 @@ pub use error::StartError;
 use crate::admin::{self, Board};
 use crate::config::Config;
 use crate::net::Admission;
-use crate::runtime::{LastWrite, Standing, TightCores, clock};
+use crate::runtime::{Clients, LastWrite, Standing, TightCores, clock};
+use crate::tls::Watch;
 use descriptors::Descriptors;
 use directory::Watchman;
 use doors::{CoreDoors, Doors};
@@ -70,6 +73,7 @@ pub struct Running {
     stop: Duration,
     standing: Arc<Standing>,
     _watchman: Watchman,
+    _watch: Option<Watch>,
     _lock: DataDir,
 }
 
@@ -164,6 +168,8 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     let descriptors = Descriptors::of_process(cores)?;
     let Doors { bound, advertised, direct, peers, per_core } = doors::open(&config, cores as u16)?;
     let origin = node_file::open(&data, config.broker.node_id)?;
+    let clients = Arc::new(Clients::new(Uuid::new_v4()));
+    let (encryption, watch) = encryption::load(&config.broker, &clients)?;
 
     let admission = Admission::new(serve::connection_limits(&config.broker, descriptors));
     let stages = Arc::new(Stages::default());
@@ -189,6 +195,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
             copy_bytes: sizes.copy_bytes_per_core,
             dedupe_bytes_max: sizes.dedupe_bytes_max,
         },
+        clients,
         standing: standing.clone(),
         writes: LastWrite::default(),
         tight_cores: TightCores::default(),
@@ -200,6 +207,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         request_bytes_max: sizes.request_bytes_max,
         data: data.clone(),
         admission: Arc::new(admission),
+        encryption,
         descriptors,
         stages: stages.clone(),
         board: board.clone(),
@@ -221,6 +229,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         stop,
         standing,
         _watchman,
+        _watch: watch,
         _lock: lock,
     })
 }

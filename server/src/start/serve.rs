@@ -27,7 +27,7 @@ use super::mailboxes::Mailboxes;
 use super::stage::{Stage, Stages};
 use crate::admin::{Answer, Board};
 use crate::config::Config;
-use crate::net::{Admission, Limits, Net, NetSettings};
+use crate::net::{Admission, Encryption, Limits, Net, NetSettings};
 use crate::peer::PeerNetwork;
 use crate::runtime::{Core, CoreRuntime, Handler, clock};
 
@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub(super) request_bytes_max: usize,
     pub(super) data: PathBuf,
     pub(super) admission: Arc<Admission>,
+    /// How each listener's connections are encrypted.
+    pub(super) encryption: Vec<Option<Encryption>>,
     /// How many connections and files there may be.
     pub(super) descriptors: Descriptors,
     pub(super) stages: Arc<Stages>,
@@ -256,8 +258,8 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
     }
     let mut doors = Vec::new();
     for (listener, door) in parts.doors.clients.into_iter().enumerate() {
-        let task =
-            net.listen(door, listener, Handler::new(core.clone())).map_err(|e| cannot_listen(core.id, e))?;
+        let (handler, encryption) = (Handler::new(core.clone()), shared.encryption[listener].clone());
+        let task = net.listen(door, listener, encryption, handler).map_err(|e| cannot_listen(core.id, e))?;
         doors.push(task);
     }
     Ok(Serving { core, net, shared, doors, jobs, beside })

@@ -137,12 +137,13 @@ const OUTWARD: &[Outward] = &[
 /// Our crates: folder, name, and the crates of ours that it may depend on.
 const CRATES: &[(&str, &str, &[&str])] = &[
     ("engine/wire", "wire", &[]),
-    ("engine", "engine", &["wire"]),
+    ("engine/auth", "auth", &[]),
+    ("engine", "engine", &["auth", "wire"]),
     ("engine/store", "store", &["engine"]),
     ("engine/sim", "sim", &["engine", "wire"]),
-    ("server", "server", &["engine", "wire", "store"]),
-    ("perf", "perf", &["engine", "wire"]),
-    ("tools", "ringlog", &["engine", "wire", "store", "sim", "server", "perf"]),
+    ("server", "server", &["auth", "engine", "wire", "store"]),
+    ("perf", "perf", &["auth", "engine", "wire"]),
+    ("tools", "ringlog", &["auth", "engine", "wire", "store", "sim", "server", "perf"]),
     ("benches", "benches", &["engine", "wire", "store", "sim", "server", "perf", "ringlog"]),
 ];
 

@@ -4,6 +4,7 @@
 mod formats;
 mod images;
 
+use auth::scram::{Credential, Hash};
 use uuid::Uuid;
 
 use super::*;
@@ -43,6 +44,34 @@ fn replicas(nodes: std::ops::Range<i32>) -> Vec<ReplicaKey> {
     nodes.map(|n| ReplicaKey { node: NodeId(n), directory: Uuid::from_u128(n as u128) }).collect()
 }
 
+fn acl(name: &str) -> Acl {
+    Acl {
+        resource_type: ResourceType::Topic,
+        name: name.into(),
+        pattern: PatternType::Prefixed,
+        principal: "User:alice".into(),
+        host: WILDCARD.into(),
+        operation: Operation::Read,
+        is_allowed: true,
+    }
+}
+
+fn credential_key(user: &str) -> CredentialKey {
+    CredentialKey { user: user.into(), hash: Hash::Sha512 }
+}
+
+fn credential() -> Credential {
+    Credential { salt: vec![1], iterations: 4096, stored_key: vec![2; 64], server_key: vec![3; 64] }
+}
+
+fn entity(user: &str) -> QuotaEntity {
+    QuotaEntity { user: Some(Quoted::Name(user.into())), client_id: Some(Quoted::Default), ip: None }
+}
+
+fn quota(user: &str, name: &str) -> MetadataRecord {
+    MetadataRecord::QuotaSet { entity: entity(user), name: name.into(), amount: Amount::new(1e6) }
+}
+
 /// One of each kind, in an order that an empty image takes.
 fn every_kind() -> Vec<MetadataRecord> {
     let endpoint = |name: &str| Endpoint { name: name.into(), host: "h.example".into(), port: 9092 };
@@ -75,6 +104,15 @@ fn every_kind() -> Vec<MetadataRecord> {
         MetadataRecord::BrokerAddress { node: NodeId(3), address },
         MetadataRecord::BrokerUnregistered { node: NodeId(3) },
         MetadataRecord::FeatureSet { name: "transaction.version".into(), level: 1 },
+        MetadataRecord::AclAdded { acl: acl("orders") },
+        MetadataRecord::AclAdded { acl: acl("gone") },
+        MetadataRecord::AclRemoved { acl: acl("gone") },
+        MetadataRecord::CredentialSet { key: credential_key("alice"), credential: credential() },
+        MetadataRecord::CredentialSet { key: credential_key("gone"), credential: credential() },
+        MetadataRecord::CredentialRemoved { key: credential_key("gone") },
+        quota("alice", "producer_byte_rate"),
+        quota("alice", "gone"),
+        MetadataRecord::QuotaRemoved { entity: entity("alice"), name: "gone".into() },
         created(1, "orders"),
         MetadataRecord::PartitionCreated { key: key(1, 0), state: state(0) },
         MetadataRecord::PartitionCreated { key: key(1, 1), state: state(0) },

@@ -3,15 +3,18 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use auth::sasl::Mechanism;
+
 use super::outbox::Outbox;
 use super::reply::Reply;
 use crate::base::{CoreId, Instant};
 use crate::io::Runtime;
 use crate::node::connection::piece::Piece;
 use crate::node::measure::counters::Reason;
+use crate::security::Who;
 
 /// The other end of a connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Client {
     /// Where it is.
     pub peer: SocketAddr,
@@ -19,6 +22,17 @@ pub struct Client {
     pub listener: usize,
     /// When its connection last came from another core.
     pub moved: Option<Instant>,
+    /// Who it has proved to be.
+    pub known: Option<Known>,
+}
+
+/// Who a client has proved to be: by its certificate, or by a login.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Known {
+    /// Who.
+    pub who: Who,
+    /// How it logged in.
+    pub mechanism: Option<Mechanism>,
 }
 
 /// A connection on its way to another core. Nothing that it asked for is unanswered.
@@ -49,6 +63,12 @@ pub trait Service<R: Runtime>: Clone + 'static {
 
     /// A connection begins, or comes from another core.
     fn open(&self, client: Client) -> Self::Session;
+
+    /// Who the client has proved to be by now: another core opens it as that.
+    fn known(&self, session: &Self::Session) -> Option<Known>;
+
+    /// The shortest and the largest frame that is taken of it, in bytes: strangers may send little.
+    fn frame_bytes(&self, session: &Self::Session) -> (usize, usize);
 
     /// The answer to a frame of `len` bytes, which is above the limit and of which only the beginning is here. It is
     /// sent once the rest has come and was thrown away. `None` if there is none: then the connection is closed.

@@ -24,6 +24,8 @@ pub enum Reason {
     Unsupported,
     /// A Produce with acks=0 failed: closing is the only signal.
     SilentError,
+    /// A client that did not log in, or could not.
+    Login,
     /// The core's journal failed, so what was appended cannot be acknowledged.
     Offline,
     /// The broker stops.
@@ -32,7 +34,7 @@ pub enum Reason {
 
 impl Reason {
     /// How many there are.
-    pub const COUNT: usize = 11;
+    pub const COUNT: usize = 12;
 
     /// Names for metrics, in the order of the variants.
     pub const NAMES: [&'static str; Reason::COUNT] = [
@@ -45,6 +47,7 @@ impl Reason {
         "bad_request",
         "unsupported",
         "silent_error",
+        "login",
         "offline",
         "stopping",
     ];
@@ -110,4 +113,8 @@ counters! {
     unclean_leader_elections: "Leaders elected that were not in sync, by this broker: what only others had is lost.",
     partitions_moved: "Partitions that went from this core to another.",
     loans: "Answers lent to another core.",
+    greetings_bad: "Connections that ended before both sides agreed on how to encrypt them.",
+    logins: "Logins of clients.",
+    logins_refused: "Logins that failed.",
+    throttled: "Requests after which a client had to rest, for it took more than its quota.",
 }

@@ -6,6 +6,7 @@ use wire::add_offsets_to_txn::{Request, Response};
 use super::call::{Call, Refused};
 use super::{group, internal_topics, transaction};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::OFFSETS_TOPIC;
 use crate::txn::{Ask, Producer, What};
 
@@ -16,7 +17,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let error_code = match add(&call, request.transactional_id, producer, request.group_id).await {
+    let permit = call.permit();
+    let may = permit
+        .transactional_id(Operation::Write, request.transactional_id)
+        .and_then(|()| permit.group(Operation::Read, request.group_id));
+    let added = match may {
+        Ok(()) => add(&call, request.transactional_id, producer, request.group_id).await,
+        Err(code) => Err(code),
+    };
+    let error_code = match added {
         Ok(()) => ErrorCode::None,
         Err(code) => transaction::known(code, version, VERSION_WITH_FENCED),
     };

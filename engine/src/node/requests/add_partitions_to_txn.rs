@@ -10,6 +10,7 @@ use wire::add_partitions_to_txn::{
 use super::call::{Call, Refused};
 use super::{named, transaction};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::cluster::word::Confirm;
 use crate::txn::{Ask, Producer, What};
 
@@ -57,7 +58,19 @@ async fn add<'a, R: Runtime>(
     let catalog = call.core.catalog();
     let all = || topics.iter().flat_map(|t| t.partitions.iter().map(|&index| (t.name, index)));
     let exists = |(topic, index): (&str, i32)| named::find(&catalog, topic, index).is_ok();
-    let mut codes: Vec<ErrorCode> = if all().all(exists) {
+    // Newer versions are what brokers ask, who may do it for everybody.
+    let permit = call.permit();
+    let of_brokers = call.version() >= VERSION_OF_BROKERS;
+    let refused = match of_brokers {
+        true => permit.cluster(Operation::ClusterAction),
+        false => permit.transactional_id(Operation::Write, transactional_id),
+    };
+    let hidden = |topic: &str| (!of_brokers).then(|| permit.topic(Operation::Write, topic).err()).flatten();
+    let mut codes: Vec<ErrorCode> = if let Err(code) = refused {
+        all().map(|_| code).collect()
+    } else if topics.iter().any(|topic| hidden(topic.name).is_some()) {
+        all().map(|(topic, _)| hidden(topic).unwrap_or(ErrorCode::OperationNotAttempted)).collect()
+    } else if all().all(exists) {
         let partitions: Vec<(String, i32)> = all().map(|(topic, index)| (topic.to_owned(), index)).collect();
         let (transactional_id, count) = (transactional_id.to_owned(), partitions.len());
         if verify_only {

@@ -1,29 +1,67 @@
-//! AlterClientQuotas (49): nobody is limited. There is nothing to remove, and a new limit would not hold: it is
-//! refused rather than kept without effect.
+//! AlterClientQuotas (49): how much a user, a client id or an address may take (KIP-546).
 
-use wire::ErrorCode;
 use wire::alter_client_quotas::{Entry, EntryResult, Request, Response};
 
 use super::call::{Call, Refused};
-use super::errors::told;
+use super::errors::{Fault, of_control, of_permit, told};
+use super::quota_entity;
 use crate::io::Runtime;
+use crate::metadata::{Amount, MetadataRecord, Operation, QuotaEntity};
+use crate::security::check_amount;
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+/// What is set for an entity: names, and amounts; none removes.
+type Change = (QuotaEntity, Vec<(String, Option<f64>)>);
+
+pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.entries.iter().map(|e| e.entity.len()))?;
-    let entries = request.entries.into_iter().map(judge).collect();
-    call.answer(&Response { entries, ..Response::default() });
+    Refused::above_items(request.entries.iter().map(|e| e.entity.len() + e.ops.len()))?;
+    let permit = call.permit();
+    let may = permit.cluster(Operation::AlterConfigs);
+    let mut outcomes: Vec<Result<Change, Fault>> =
+        request.entries.iter().map(|entry| may.map_err(of_permit).and_then(|()| judge(entry))).collect();
+    let wanted: Vec<Change> = outcomes.iter().flatten().cloned().collect();
+    if !request.validate_only && !wanted.is_empty() {
+        let change = call.core.change(move |catalog| {
+            let known = catalog.image().quotas();
+            let records = wanted.iter().flat_map(|(entity, ops)| {
+                ops.iter().filter_map(move |(name, value)| {
+                    let (entity, name) = (entity.clone(), name.clone());
+                    let before = known.get(&entity).and_then(|amounts| amounts.get(&name));
+                    match value.map(Amount::new) {
+                        Some(amount) if before == Some(&amount) => None,
+                        Some(amount) => Some(MetadataRecord::QuotaSet { entity, name, amount }),
+                        None => before.map(|_| MetadataRecord::QuotaRemoved { entity, name }),
+                    }
+                })
+            });
+            (records.collect(), ())
+        });
+        if let Err(error) = change.await {
+            let fault = of_control(&error);
+            outcomes.iter_mut().filter(|outcome| outcome.is_ok()).for_each(|one| *one = Err(fault.clone()));
+        }
+        let names = request.entries.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+        let names = names.flat_map(|(entry, _)| &entry.entity);
+        permit.did("altered quotas", names.map(|part| part.entity_name.as_deref().unwrap_or("<default>")));
+    }
+    let entries = request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| {
+        let (error_code, error_message) = told(outcome.map(|_| ()));
+        EntryResult { error_code, error_message, entity: entry.entity }
+    });
+    call.answer(&Response { entries: entries.collect(), ..Response::default() });
     Ok(())
 }
 
-fn judge(entry: Entry<'_>) -> EntryResult<'_> {
-    let outcome = if entry.entity.is_empty() {
-        Err((ErrorCode::InvalidRequest, "the entity is empty".to_owned()))
-    } else if entry.ops.iter().any(|op| !op.remove) {
-        Err((ErrorCode::UnsupportedVersion, "this broker has no client quotas".to_owned()))
-    } else {
-        Ok(())
+fn judge(entry: &Entry<'_>) -> Result<Change, Fault> {
+    let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
+    let entity = quota_entity::parse(parts)?;
+    let op = |op: &wire::alter_client_quotas::Op<'_>| {
+        // What is removed needs no amount that could be.
+        let amount = if op.remove { 1.0 } else { op.value };
+        let checked = check_amount(&entity, op.key, amount);
+        checked.map_err(|why| (wire::ErrorCode::InvalidRequest, why))?;
+        Ok((op.key.to_owned(), (!op.remove).then_some(op.value)))
     };
-    let (error_code, error_message) = told(outcome);
-    EntryResult { error_code, error_message, entity: entry.entity }
+    let ops = entry.ops.iter().map(op).collect::<Result<_, Fault>>()?;
+    Ok((entity, ops))
 }

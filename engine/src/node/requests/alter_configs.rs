@@ -7,20 +7,29 @@ use wire::ErrorCode;
 use wire::alter_configs::{Config, Request, Resource, ResourceResult, Response};
 
 use super::call::{Call, Refused};
-use super::config_resource::{alter, target};
+use super::config_resource::{alter, may, target};
 use super::errors::{Fault, told};
 use crate::controller::{AlterTarget, Alteration};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::process::Node;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.resources.iter().map(|r| r.configs.len()))?;
     let this = &call.core.node;
-    let asked = request.resources.iter().map(|r| wanted(r, this)).collect();
+    let permit = call.permit();
+    let asked = request.resources.iter().map(|r| {
+        may(&permit, Operation::AlterConfigs, r.resource_type, r.resource_name).and_then(|()| wanted(r, this))
+    });
+    let asked = asked.collect();
     let outcomes = alter(call.core, asked, request.validate_only).await;
-    let responses =
+    let responses: Vec<ResourceResult<'_>> =
         request.resources.iter().zip(outcomes).map(|(resource, outcome)| result(resource, outcome)).collect();
+    if !request.validate_only {
+        let altered = responses.iter().filter(|result| !result.error_code.is_err());
+        permit.did("altered settings", altered.map(|result| &*result.resource_name));
+    }
     call.answer(&Response { responses, ..Response::default() });
     Ok(())
 }

@@ -15,6 +15,7 @@ use super::named;
 use crate::base::NodeId;
 use crate::controller::{Context, Reassign, reassign};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::view::View;
@@ -22,6 +23,11 @@ use crate::node::view::View;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        let (error_code, error_message) = told(Err(errors::of_permit(code)));
+        call.answer(&Response { error_code, error_message, ..Response::default() });
+        return Ok(());
+    }
     let outcomes = match call.view().shows_cores() {
         true => move_to_cores(&call, &request).await,
         false => move_to_brokers(&call, &request).await,

@@ -8,11 +8,13 @@ use wire::alter_replica_log_dirs::{PartitionResult, Request, Response, TopicResu
 use super::call::{Call, Refused};
 use super::named;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.dirs.iter().flat_map(|dir| &dir.topics).map(|t| t.partitions.len()))?;
     let catalog = call.core.catalog();
+    let refused = call.permit().cluster(Operation::Alter).err();
     let ours = &call.core.node.data_dir;
     let results = request.dirs.iter().flat_map(|dir| {
         let catalog = &catalog;
@@ -22,7 +24,9 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
                 .partitions
                 .iter()
                 .map(|&partition_index| {
-                    let error_code = if dir.path != ours {
+                    let error_code = if let Some(code) = refused {
+                        code
+                    } else if dir.path != ours {
                         ErrorCode::LogDirNotFound
                     } else {
                         named::find(catalog, topic.name, partition_index).err().unwrap_or_default()

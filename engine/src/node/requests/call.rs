@@ -7,6 +7,8 @@ use wire::{DecodeError, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::fetch_plan::FetchScratch;
 use super::home::Home;
+use super::permit::Permit;
+use super::throttle::Taken;
 use crate::io::Runtime;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::Piece;
@@ -15,6 +17,7 @@ use crate::node::core::Core;
 use crate::node::limits::{ITEMS_AT_ONCE, ITEMS_PER_REQUEST_MAX};
 use crate::node::measure::counters::Reason;
 use crate::node::view::View;
+use crate::security::{Login, Who};
 
 /// Lets others on between the items of a long request.
 pub(crate) struct Pace<'a, R: Runtime> {
@@ -45,6 +48,12 @@ pub struct Session<R: Runtime> {
     pub(crate) listener: usize,
     /// Which core it belongs to, if it reads.
     pub(crate) home: Home,
+    /// Who it is.
+    pub(crate) who: Rc<Who>,
+    /// Where it is in that; `None` on a listener without logins.
+    pub(crate) login: Option<Box<Login>>,
+    /// How much it may take, and until when it rests.
+    pub(crate) limits: Option<Box<Taken>>,
     /// Memory that its fetches use again and again.
     pub(crate) fetch: FetchScratch<R>,
 }
@@ -72,6 +81,11 @@ impl<'a, R: Runtime> Call<'a, R> {
     /// Where the client is, as Kafka shows it in groups.
     pub(crate) fn client_host(&self) -> String {
         format!("/{}", self.session.peer.ip())
+    }
+
+    /// What the client may do.
+    pub(crate) fn permit(&self) -> Permit {
+        Permit::of(self.core, self.session)
     }
 
     /// Reads the body.
@@ -113,6 +127,12 @@ pub(crate) enum Refused {
     /// A Produce with acks=0 failed.
     #[error("acks=0 and an error")]
     Silent,
+    /// A client that has not logged in asks for something else.
+    #[error("a request of a client that has not logged in")]
+    Stranger,
+    /// A login failed, and the client was told why.
+    #[error("the login failed")]
+    Login,
 }
 
 impl Refused {
@@ -132,6 +152,7 @@ impl Refused {
             Refused::Malformed(DecodeError::ApiKey(_) | DecodeError::Version { .. }) => Reason::Unsupported,
             Refused::Malformed(_) | Refused::Replica | Refused::TooMany { .. } => Reason::BadRequest,
             Refused::Silent => Reason::SilentError,
+            Refused::Stranger | Refused::Login => Reason::Login,
         }
     }
 }

@@ -7,9 +7,11 @@ use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_G
 
 use super::errors;
 use super::errors::Fault;
+use super::permit::Permit;
 use crate::base::NodeId;
 use crate::controller::{AlterConfigs, AlterTarget, Alteration, Context, alter_configs};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::core::Core;
 use crate::node::process::Node;
 
@@ -26,6 +28,16 @@ pub(crate) fn target(resource_type: i8, name: &str, this: &Node) -> Result<Alter
         }
         other => Err(unsupported(other)),
     }
+}
+
+/// Whether a client may do that to the settings of a resource.
+pub(crate) fn may(permit: &Permit, operation: Operation, resource_type: i8, name: &str) -> Result<(), Fault> {
+    let may = match resource_type {
+        RESOURCE_TOPIC => permit.topic(operation, name),
+        RESOURCE_GROUP => permit.group(operation, name),
+        _ => permit.cluster(operation),
+    };
+    may.map_err(errors::of_permit)
 }
 
 /// A broker's id, which must be this one's.

@@ -14,6 +14,7 @@ use super::{group, operations};
 use crate::base::PartitionKey;
 use crate::group::{DescribedConsumer, DescribedConsumerGroup};
 use crate::io::Runtime;
+use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::Catalog;
 use crate::node::coordinators::host::Unready;
 use crate::node::core::Core;
@@ -28,7 +29,7 @@ const CONSUMER: i8 = 1;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
-    let operations = operations::told(request.include_authorized_operations, operations::GROUP);
+    let permit = call.permit();
     let mut groups = Vec::with_capacity(request.group_ids.len());
     let mut told = Told::default();
     for name in &request.group_ids {
@@ -41,6 +42,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             group_id: Cow::Borrowed(*name),
             ..DescribedGroup::default()
         };
+        if let Err(code) = permit.group(Operation::Describe, name) {
+            groups.push(refused(code, None));
+            continue;
+        }
         if told.is_full() {
             groups.push(refused(ErrorCode::CoordinatorNotAvailable, None));
             continue;
@@ -48,7 +53,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         let mut group = match describe(call.core, name).await {
             Ok(Some(described)) => {
                 told.bytes += described.bytes();
-                of(described, &call.core.catalog())
+                let names = described.members.iter().flat_map(|member| &member.names);
+                let hidden = names.map(|name| permit.topic(Operation::Describe, name)).find_map(Result::err);
+                match hidden {
+                    Some(code) => {
+                        let text =
+                            "The described group uses topics that the client is not authorized to describe.";
+                        refused(code, Some(Cow::Borrowed(text)))
+                    }
+                    None => of(described, &call.core.catalog()),
+                }
             }
             Ok(None) => {
                 let text = format!("Group {name} is not a consumer group.");
@@ -57,7 +71,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Err(unready) => refused(group::of_unready(unready), None),
         };
         if !group.error_code.is_err() {
-            group.authorized_operations = operations;
+            let may = permit.operations(operations::GROUP, ResourceType::Group, name);
+            group.authorized_operations = operations::told(request.include_authorized_operations, may);
         }
         groups.push(group);
     }

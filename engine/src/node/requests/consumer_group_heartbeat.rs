@@ -12,6 +12,7 @@ use super::group;
 use crate::base::{PartitionKey, TopicId};
 use crate::group::{Answer, Ask, ConsumerHeartbeatAsk};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -20,6 +21,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let names = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let owned: usize = request.topic_partitions.iter().flatten().map(|t| t.partitions.len()).sum();
     Refused::above(ITEMS_PER_REQUEST_MAX, names + owned)?;
+    let permit = call.permit();
+    let hidden =
+        request.subscribed_topic_names.iter().flatten().map(|n| permit.topic(Operation::Describe, n));
+    let may =
+        permit.group(Operation::Read, request.group_id).and_then(|()| hidden.collect::<Result<(), _>>());
+    if let Err(error_code) = may {
+        call.answer(&Response { error_code, ..Response::default() });
+        return Ok(());
+    }
     // Clients of version 0 get their id from us (KIP-1082).
     let member = match request.member_id {
         "" if version == 0 && request.member_epoch == 0 => call.core.runtime.random_id().to_string(),

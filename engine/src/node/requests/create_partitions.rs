@@ -11,13 +11,21 @@ use super::errors::{Fault, told};
 use crate::base::NodeId;
 use crate::controller::{Context, GrowTopic, grow_topics};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::INTERNAL_TOPICS;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
-    let wanted: Vec<GrowTopic> = request.topics.iter().map(wanted).collect();
+    let permit = call.permit();
+    let refused: Vec<Option<Fault>> = request
+        .topics
+        .iter()
+        .map(|topic| permit.topic(Operation::Alter, topic.name).err().map(errors::of_permit))
+        .collect();
+    let allowed = request.topics.iter().zip(&refused).filter(|(_, refused)| refused.is_none());
+    let wanted: Vec<GrowTopic> = allowed.map(|(topic, _)| wanted(topic)).collect();
     let outcomes: Vec<Result<(), Fault>> = if wanted.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
         vec![Err((ErrorCode::PolicyViolation, message)); wanted.len()]
@@ -35,8 +43,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Err(error) => vec![Err(errors::of_control(&error)); count],
         }
     };
-    let results =
+    let mut outcomes = outcomes.into_iter();
+    let outcomes = refused.into_iter().map(|refused| match refused {
+        Some(fault) => Err(fault),
+        None => outcomes.next().expect("one for each that was allowed"),
+    });
+    let results: Vec<TopicResult<'_>> =
         request.topics.iter().zip(outcomes).map(|(topic, outcome)| result(topic, outcome)).collect();
+    if !request.validate_only {
+        let grown = results.iter().filter(|result| !result.error_code.is_err());
+        permit.did("added partitions", grown.map(|result| &*result.name));
+    }
     call.answer(&Response { results, ..Response::default() });
     Ok(())
 }

@@ -8,11 +8,12 @@ use wire::ErrorCode;
 use wire::create_topics::{Request, Response, Topic, TopicConfigResult, TopicResult};
 
 use super::call::{Call, Refused};
-use super::errors;
+use super::{errors, throttle};
 use crate::base::NodeId;
 use crate::config::topic;
 use crate::controller::{Context, CreateTopic, CreatedTopic, Refused as ItemRefused, create_topics};
 use crate::io::Runtime;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::control::ControlError;
 use crate::node::core::Core;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
@@ -20,14 +21,29 @@ use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
-    let wanted: Vec<CreateTopic> = request.topics.iter().map(wanted).collect();
+    let permit = call.permit();
+    let may_all = permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
+    let refusal = |topic: &Topic<'_>| {
+        if may_all { None } else { permit.topic(Operation::Create, topic.name).err() }
+    };
+    let refused = request.topics.iter().filter_map(|topic| {
+        let (code, message) = errors::of_permit(refusal(topic)?);
+        Some(failed(topic.name.to_owned(), code, message))
+    });
+    let refused: Vec<TopicResult<'_>> = refused.collect();
+    let wanted: Vec<CreateTopic> =
+        request.topics.iter().filter(|topic| refusal(topic).is_none()).map(wanted).collect();
     let names: Vec<String> = wanted.iter().map(|w| w.name.clone()).collect();
     let fails = |code: ErrorCode, message: &str| -> Vec<TopicResult<'static>> {
         names.iter().map(|name| failed(name.clone(), code, message.to_owned())).collect()
     };
-    let topics = if wanted.len() > TOPICS_PER_REQUEST_MAX {
+    let mut throttle_time_ms = 0;
+    let mut topics = if wanted.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
         fails(ErrorCode::PolicyViolation, &message)
+    } else if let Err(rest) = throttle::mutate(call.core, call.session, wanted.len()) {
+        throttle_time_ms = rest;
+        fails(ErrorCode::ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
     } else {
         match create(call.core, wanted, request.validate_only).await {
             Err(error) => {
@@ -38,13 +54,26 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 .iter()
                 .zip(replies)
                 .map(|(name, reply)| match reply {
-                    Ok(created) => result(call.core, created),
+                    Ok(created) => {
+                        let mut result = result(call.core, created);
+                        if let Err(code) = permit.topic(Operation::DescribeConfigs, name) {
+                            result.topic_config_error_code = code;
+                            result.configs = Some(Vec::new());
+                            (result.num_partitions, result.replication_factor) = (-1, -1);
+                        }
+                        result
+                    }
                     Err(refused) => failed(name.clone(), errors::of_refusal(&refused), refused.message),
                 })
                 .collect(),
         }
     };
-    call.answer(&Response { topics, ..Response::default() });
+    if !request.validate_only {
+        let made = topics.iter().filter(|topic| !topic.error_code.is_err());
+        permit.did("created topics", made.map(|topic| &*topic.name));
+    }
+    topics.extend(refused);
+    call.answer(&Response { topics, throttle_time_ms, ..Response::default() });
     Ok(())
 }
 

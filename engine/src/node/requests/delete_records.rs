@@ -13,6 +13,7 @@ use super::{errors, named};
 use crate::base::{CoreId, Offset};
 use crate::config::Cleanup;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::shard::DeleteRecords;
@@ -27,7 +28,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
     let limit = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
     // Each partition once. Of one that is named again the last offset counts, as in Kafka: no more goes than that.
     let named = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p)));
     let mut last: BTreeMap<(&str, i32), &Partition> =
@@ -36,11 +37,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let mut per_core: BTreeMap<CoreId, Asked> = BTreeMap::new();
     let mut pace = Pace::begin(call.core);
     for topic in &request.topics {
+        let refused = permit.topic(Operation::Delete, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for named in &topic.partitions {
             pace.step().await;
             let Some(asked) = last.remove(&(topic.name, named.partition_index)) else { continue };
-            let error = match look_up(call.core, &catalog, topic, asked) {
+            let found = match refused {
+                Some(code) => Err(code),
+                None => look_up(call.core, &catalog, topic, asked),
+            };
+            let error = match found {
                 Ok((core, wanted)) => {
                     let (wants, places) = per_core.entry(core).or_default();
                     wants.push(wanted);
@@ -66,6 +72,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     }
     topics.retain(|topic| !topic.partitions.is_empty());
+    let cut = topics.iter().filter(|topic| topic.partitions.iter().any(|p| !p.error_code.is_err()));
+    permit.did("deleted records", cut.map(|topic| &*topic.name));
     call.answer(&Response { topics, ..Response::default() });
     Ok(())
 }

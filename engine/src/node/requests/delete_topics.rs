@@ -7,10 +7,13 @@ use wire::ErrorCode;
 use wire::delete_topics::{Request, Response, TopicResult};
 
 use super::call::{Call, Refused};
-use super::errors;
+use super::permit::Permit;
+use super::{errors, throttle};
 use crate::base::TopicId;
 use crate::controller::{Context, DeleteTopic, delete_topics, part_repeated};
 use crate::io::Runtime;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
+use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 
@@ -39,17 +42,46 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     } else {
         wanted.extend(request.topic_names.iter().map(|n| DeleteTopic::Name((*n).to_owned())));
     }
-    let (wanted, repeated) = part_repeated(call.core.catalog().image(), wanted);
+    let (catalog, permit) = (call.core.catalog(), call.permit());
+    wanted.retain(|asked| match refusal(&catalog, &permit, asked) {
+        None => true,
+        Some(refused) => {
+            responses.push(refused);
+            false
+        }
+    });
+    let (wanted, repeated) = part_repeated(catalog.image(), wanted);
     let twice = |topic| {
         failed(topic, ErrorCode::InvalidRequest, "the topic is named twice in this request".to_owned())
     };
     responses.extend(repeated.iter().map(twice));
+    if let Err(throttle_time_ms) = throttle::mutate(call.core, call.session, wanted.len()) {
+        let message = || "The throttling quota has been exceeded.".to_owned();
+        responses.extend(wanted.iter().map(|a| failed(a, ErrorCode::ThrottlingQuotaExceeded, message())));
+        call.answer(&Response { responses, throttle_time_ms, ..Response::default() });
+        return Ok(());
+    }
     // Several changes if they are many: what else the cores do goes on in between.
     for part in wanted.chunks(TOPICS_PER_REQUEST_MAX) {
         responses.extend(delete(call.core, part).await);
     }
+    let gone = responses.iter().filter(|result| !result.error_code.is_err());
+    permit.did("deleted topics", gone.filter_map(|result| result.name.as_deref()));
     call.answer(&Response { responses, ..Response::default() });
     Ok(())
+}
+
+/// What a client is told that may not delete a topic. Who may not see it either hears neither its name nor its id.
+fn refusal(catalog: &Catalog, permit: &Permit, asked: &DeleteTopic) -> Option<TopicResult<'static>> {
+    if permit.is_free() || permit.sees(Operation::Delete, ResourceType::Cluster, CLUSTER_NAME) {
+        return None;
+    }
+    let name = match asked {
+        DeleteTopic::Name(name) => name.as_str(),
+        DeleteTopic::Id(id) => &catalog.topic_by_id(*id)?.topic.name,
+    };
+    let (code, message) = errors::of_permit(permit.topic(Operation::Delete, name).err()?);
+    Some(failed(asked, code, message))
 }
 
 /// Deletes topics in one change.

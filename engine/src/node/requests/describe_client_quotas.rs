@@ -1,19 +1,35 @@
-//! DescribeClientQuotas (48): nobody is limited, so no entity has a limit.
+//! DescribeClientQuotas (48): how much each may take (KIP-546).
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wire::ErrorCode;
-use wire::describe_client_quotas::{Component, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT, Request, Response};
+use wire::describe_client_quotas::{
+    Component, Entry, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT, Request, Response, Value,
+};
 
 use super::call::{Call, Refused};
-use super::errors::Fault;
+use super::errors::{Fault, of_permit};
+use super::quota_entity;
 use crate::io::Runtime;
+use crate::metadata::{Amount, Operation, QuotaEntity, Quoted};
 
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
-    let response = match check(&request.components) {
-        Ok(()) => Response::default(),
+    let catalog = call.core.catalog();
+    let may = call.permit().cluster(Operation::DescribeConfigs).map_err(of_permit);
+    let response = match may.and_then(|()| check(&request.components)) {
+        Ok(()) => {
+            let found = catalog.image().quotas().iter().filter(|(entity, _)| fits(&request, entity));
+            let entry = |(entity, amounts): (&QuotaEntity, &BTreeMap<String, Amount>)| Entry {
+                entity: quota_entity::told(entity),
+                values: amounts
+                    .iter()
+                    .map(|(name, amount)| Value { key: Cow::Owned(name.clone()), value: amount.get() })
+                    .collect(),
+            };
+            Response { entries: Some(found.map(entry).collect()), ..Response::default() }
+        }
         Err((error_code, message)) => Response {
             error_code,
             error_message: Some(Cow::Owned(message)),
@@ -23,6 +39,20 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     };
     call.answer(&response);
     Ok(())
+}
+
+/// Whether an entity has all that is asked for; where that is strict, and nothing else.
+fn fits(request: &Request<'_>, entity: &QuotaEntity) -> bool {
+    let one = |component: &Component<'_>| {
+        let part = quota_entity::part(entity, component.entity_type).and_then(Option::as_ref);
+        match (component.match_type, component.r#match, part) {
+            (MATCH_EXACT, Some(name), Some(Quoted::Name(own))) => own == name,
+            (MATCH_DEFAULT, _, Some(Quoted::Default)) | (MATCH_ANY, _, Some(_)) => true,
+            _ => false,
+        }
+    };
+    let parts = [&entity.user, &entity.client_id, &entity.ip].into_iter().flatten().count();
+    request.components.iter().all(one) && (!request.strict || parts == request.components.len())
 }
 
 /// Whether there could be an entity that fits.

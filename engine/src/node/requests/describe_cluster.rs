@@ -33,8 +33,10 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         if request.include_fenced_brokers {
             response.brokers.extend(call.view().fenced(catalog.image()).into_iter().map(told(true)));
         }
-        response.cluster_authorized_operations =
-            operations::told(request.include_cluster_authorized_operations, operations::CLUSTER);
+        response.cluster_authorized_operations = operations::told(
+            request.include_cluster_authorized_operations,
+            operations::of_cluster(&call.permit()),
+        );
     } else if request.endpoint_type == ENDPOINT_CONTROLLER {
         response.error_code = ErrorCode::MismatchedEndpointType;
         response.error_message = Some("a broker was asked for the controllers".into());

@@ -10,12 +10,12 @@ use wire::describe_configs::{
 };
 
 use super::call::{Call, Refused};
-use super::config_resource::{check_broker, unsupported};
+use super::config_resource::{check_broker, may, unsupported};
 use super::errors::Fault;
 use crate::config::{Described, own_group, topic};
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
-use crate::metadata::ConfigResource;
+use crate::metadata::{ConfigResource, Operation};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
@@ -30,7 +30,7 @@ const ALIKE_MAX: usize = 64;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.resources.len())?;
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut desk = Desk { core: call.core, catalog: &catalog, request: &request, alike: BTreeMap::new() };
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
@@ -45,7 +45,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             let message = "the answer is full: ask for fewer resources at once";
             Err((ErrorCode::PolicyViolation, message.to_owned()))
         } else {
-            desk.configs(asked)
+            may(&permit, Operation::DescribeConfigs, asked.resource_type, asked.resource_name)
+                .and_then(|()| desk.configs(asked))
         };
         let mut result = ResourceResult {
             resource_type: asked.resource_type,

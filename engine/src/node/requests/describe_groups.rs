@@ -11,6 +11,7 @@ use super::group::{Place, Told};
 use super::{group, operations};
 use crate::group::Described;
 use crate::io::Runtime;
+use crate::metadata::{Operation, ResourceType};
 use crate::node::coordinators::host::Unready;
 use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
@@ -19,7 +20,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
-    let operations = operations::told(request.include_authorized_operations, operations::GROUP);
+    let permit = call.permit();
     let mut groups = Vec::with_capacity(request.groups.len());
     let mut told = Told::default();
     for name in &request.groups {
@@ -31,6 +32,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             group_id: Cow::Borrowed(*name),
             ..DescribedGroup::default()
         };
+        if let Err(code) = permit.group(Operation::Describe, name) {
+            groups.push(refused(code));
+            continue;
+        }
         if told.is_full() {
             groups.push(refused(ErrorCode::CoordinatorNotAvailable));
             continue;
@@ -44,7 +49,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Err(unready) => refused(group::of_unready(unready)),
         };
         if !group.error_code.is_err() {
-            group.authorized_operations = operations;
+            let may = permit.operations(operations::GROUP, ResourceType::Group, name);
+            group.authorized_operations = operations::told(request.include_authorized_operations, may);
         }
         groups.push(group);
     }

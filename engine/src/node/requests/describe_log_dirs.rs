@@ -10,6 +10,7 @@ use super::call::{Call, Refused};
 use crate::base::{CoreId, PartitionKey};
 use crate::controller::is_cordoned;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
@@ -19,6 +20,10 @@ type Line = (usize, usize);
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().flatten().map(|t| t.partitions.len()))?;
+    if let Err(code) = call.permit().cluster(Operation::Describe) {
+        call.answer(&Response { error_code: code, ..Response::default() });
+        return Ok(());
+    }
     let catalog = call.core.catalog();
     let mut topics: Vec<DirTopic<'_>> = Vec::new();
     let mut per_core: BTreeMap<CoreId, Vec<(PartitionKey, Line)>> = BTreeMap::new();

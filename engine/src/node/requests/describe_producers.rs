@@ -9,6 +9,7 @@ use wire::describe_producers::{PartitionResult, ProducerState, Request, Response
 use super::call::{Call, Refused};
 use super::{errors, named};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::limits::PRODUCERS_PER_ANSWER_MAX;
@@ -18,13 +19,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partition_indexes.len()))?;
     let core = call.core.clone();
-    let catalog = core.catalog();
+    let (catalog, permit) = (core.catalog(), call.permit());
     let mut left = PRODUCERS_PER_ANSWER_MAX;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
+        let refused = permit.topic(Operation::Read, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for &index in &topic.partition_indexes {
-            partitions.push(describe(&core, &catalog, topic.name, index, &mut left).await);
+            partitions.push(match refused {
+                Some(error_code) => {
+                    PartitionResult { partition_index: index, error_code, ..PartitionResult::default() }
+                }
+                None => describe(&core, &catalog, topic.name, index, &mut left).await,
+            });
         }
         topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
     }

@@ -11,6 +11,7 @@ use wire::describe_quorum::{Listener, Node, PartitionResult, ReplicaState, Reque
 use super::call::{Call, Refused};
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::cluster::word::Described;
 use crate::node::core::Core;
 
@@ -20,6 +21,10 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    if let Err(code) = call.permit().cluster(Operation::Describe) {
+        call.answer(&Response { error_code: code, ..Response::default() });
+        return Ok(());
+    }
     let asked = |core: Rc<Core<R>>| core.describe_quorum();
     let quorum = call.core.clone().call(CoreId(0), asked).await;
     let (catalog, node) = (call.core.catalog(), &call.core.node);

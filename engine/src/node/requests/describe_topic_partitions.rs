@@ -10,6 +10,7 @@ use super::call::{Call, Refused};
 use super::operations;
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
+use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::view::View;
@@ -20,9 +21,10 @@ const PAGE_MAX: usize = 2000;
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut names: Vec<&str> = if request.topics.is_empty() {
-        catalog.topics().map(|e| e.topic.name.as_str()).collect()
+        let sees = |name: &&str| permit.sees(Operation::Describe, ResourceType::Topic, name);
+        catalog.topics().map(|e| e.topic.name.as_str()).filter(sees).collect()
     } else {
         request.topics.iter().map(|t| t.name).collect()
     };
@@ -57,8 +59,14 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             response.next_cursor = Some(cursor(name, from));
             break;
         }
+        if let Err(error_code) = permit.topic(Operation::Describe, name) {
+            let name = Some(Cow::Owned(name.to_owned()));
+            response.topics.push(Topic { error_code, name, ..Topic::default() });
+            continue;
+        }
+        let operations = permit.operations(operations::TOPIC, ResourceType::Topic, name);
         let Some(entry) = catalog.topic(name) else {
-            response.topics.push(unknown(name));
+            response.topics.push(unknown(name, operations));
             continue;
         };
         let partitions = page(&catalog, entry, call.view(), from, left);
@@ -70,7 +78,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             topic_id: entry.topic.id.0,
             is_internal: entry.internal,
             partitions,
-            topic_authorized_operations: operations::TOPIC,
+            topic_authorized_operations: operations,
             ..Topic::default()
         });
         if !ends_here {
@@ -89,7 +97,7 @@ fn cursor(name: &str, partition: usize) -> Cursor<'static> {
     }
 }
 
-fn unknown(name: &str) -> Topic<'static> {
+fn unknown(name: &str, operations: i32) -> Topic<'static> {
     let error_code = match check_topic_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
@@ -97,7 +105,7 @@ fn unknown(name: &str) -> Topic<'static> {
     Topic {
         error_code,
         name: Some(Cow::Owned(name.to_owned())),
-        topic_authorized_operations: operations::TOPIC,
+        topic_authorized_operations: operations,
         ..Topic::default()
     }
 }

@@ -8,6 +8,7 @@ use wire::describe_transactions::{Request, Response, Topic, TransactionState};
 use super::call::{Call, Pace, Refused};
 use super::group;
 use crate::io::Runtime;
+use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::TRANSACTIONS_TOPIC;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::txn::Transaction;
@@ -15,13 +16,22 @@ use crate::txn::Transaction;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.transactional_ids.len())?;
-    let (mut transaction_states, mut pace) = (Vec::new(), Pace::begin(call.core));
+    let (mut transaction_states, mut pace, permit) = (Vec::new(), Pace::begin(call.core), call.permit());
     for &id in &request.transactional_ids {
         pace.step().await;
-        let described = describe(&call, id).await;
+        let described = match permit.transactional_id(Operation::Describe, id) {
+            Ok(()) => describe(&call, id).await,
+            Err(code) => Err(code),
+        };
         let transactional_id = Cow::Borrowed(id);
         transaction_states.push(match described {
-            Ok(transaction) => TransactionState { transactional_id, ..state(&transaction) },
+            Ok(transaction) => {
+                let mut state = TransactionState { transactional_id, ..state(&transaction) };
+                let sees =
+                    |topic: &Topic<'_>| permit.sees(Operation::Describe, ResourceType::Topic, &topic.topic);
+                state.topics.retain(sees);
+                state
+            }
             Err(error_code) => TransactionState { error_code, transactional_id, ..Default::default() },
         });
     }

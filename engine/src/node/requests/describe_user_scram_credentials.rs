@@ -1,32 +1,63 @@
-//! DescribeUserScramCredentials (50): no user has a password, as nobody is asked for one.
+//! DescribeUserScramCredentials (50): who logs in with a password, and by which mechanisms (KIP-554).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use auth::scram::Hash;
 use wire::ErrorCode;
-use wire::describe_user_scram_credentials::{Request, Response, UserResult};
+use wire::describe_user_scram_credentials::{CredentialInfo, Request, Response, UserResult};
 
 use super::call::{Call, Refused};
+use super::errors::{of_permit, told};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.users.as_ref().map_or(0, Vec::len))?;
-    let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
-    for user in request.users.iter().flatten() {
-        *asked.entry(user.name).or_default() += 1;
+    if let Err(code) = call.permit().cluster(Operation::Describe) {
+        let (error_code, error_message) = told(Err(of_permit(code)));
+        call.answer(&Response { error_code, error_message, ..Response::default() });
+        return Ok(());
     }
-    let results = asked.into_iter().map(|(user, times)| {
-        let (error_code, message) = match times {
-            1 => (ErrorCode::ResourceNotFound, "the user has no credentials"),
-            _ => (ErrorCode::DuplicateResource, "the user is named twice in this request"),
+    let catalog = call.core.catalog();
+    let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
+    for (key, credential) in catalog.image().credentials() {
+        let mechanism = match key.hash {
+            Hash::Sha256 => 1,
+            Hash::Sha512 => 2,
         };
-        UserResult {
+        let iterations = credential.iterations as i32;
+        known.entry(&key.user).or_default().push(CredentialInfo { mechanism, iterations });
+    }
+    let asked: Vec<&str> = match request.users.as_deref() {
+        None | Some([]) => known.keys().copied().collect(),
+        Some(users) => users.iter().map(|user| user.name).collect(),
+    };
+    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    twice.extend(asked.iter().copied().filter(|user| !seen.insert(*user)));
+    let results = seen.into_iter().map(|user| {
+        let refused = |error_code, message: String| UserResult {
             user: Cow::Borrowed(user),
             error_code,
-            error_message: Some(Cow::Borrowed(message)),
+            error_message: Some(Cow::Owned(message)),
             credential_infos: Vec::new(),
+        };
+        match known.remove(user) {
+            _ if twice.contains(user) => {
+                let message = format!(
+                    "Cannot describe SCRAM credentials for the same user twice in a single request: {user}"
+                );
+                refused(ErrorCode::DuplicateResource, message)
+            }
+            Some(credential_infos) => {
+                UserResult { user: Cow::Borrowed(user), credential_infos, ..UserResult::default() }
+            }
+            None => {
+                let message = format!("Attempt to describe a user credential that does not exist: {user}");
+                refused(ErrorCode::ResourceNotFound, message)
+            }
         }
     });
     call.answer(&Response { results: results.collect(), ..Response::default() });

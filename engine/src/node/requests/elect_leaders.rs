@@ -14,7 +14,7 @@ use super::errors::{Fault, told};
 use crate::base::CoreId;
 use crate::controller::{self, Context, elect_preferred};
 use crate::io::Runtime;
-use crate::metadata::Topic;
+use crate::metadata::{Operation, Topic};
 use crate::node::control::ControlError;
 use crate::node::core::Core;
 
@@ -24,6 +24,10 @@ const UNCLEAN: i8 = 1;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        call.answer(&Response { error_code: code, ..Response::default() });
+        return Ok(());
+    }
     let catalog = call.core.catalog();
     let mut response = Response::default();
     if ![PREFERRED, UNCLEAN].contains(&request.election_type) {

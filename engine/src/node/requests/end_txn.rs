@@ -5,6 +5,7 @@ use wire::end_txn::{Request, Response};
 use super::call::{Call, Refused};
 use super::transaction;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::txn::{Ask, Producer, What};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -16,6 +17,10 @@ const VERSION_THAT_BUMPS: i16 = 5;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
+    if let Err(error_code) = call.permit().transactional_id(Operation::Write, request.transactional_id) {
+        call.answer(&Response { error_code, ..Response::default() });
+        return Ok(());
+    }
     let what = What::End {
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
         committed: request.committed,

@@ -115,6 +115,18 @@ pub(crate) fn of_control(error: &ControlError) -> (ErrorCode, String) {
     (ErrorCode::KafkaStorageError, error.to_string())
 }
 
+/// What whoever may not do something to the whole cluster is told, in Kafka's words.
+pub(crate) fn of_permit(code: ErrorCode) -> Fault {
+    let message = match code {
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        _ => "",
+    };
+    (code, message.to_owned())
+}
+
 /// An outcome as answers have it.
 pub(crate) fn told(outcome: Result<(), Fault>) -> (ErrorCode, Option<Cow<'static, str>>) {
     match outcome {

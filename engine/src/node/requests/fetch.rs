@@ -73,7 +73,8 @@ pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a
         return Err(Refused::Replica);
     }
     let mut scratch = std::mem::take(&mut call.session.fetch);
-    let reader = Reader::of(core, call.session.listener, call.version(), &request);
+    let permit = call.permit();
+    let reader = Reader::of(core, call.session.listener, call.version(), &request, &permit);
     let footing = match fetch_session::begin(core, at, call.version(), reader, &request, &mut scratch.wants) {
         Ok(footing) => footing,
         Err(error) => {

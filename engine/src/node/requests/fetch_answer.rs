@@ -11,7 +11,7 @@ use wire::{ApiKey, ErrorCode, LeaderIdAndEpoch, NodeEndpoint, Records, ResponseH
 use super::call::Call;
 use super::fetch_footing::Footing;
 use super::fetch_plan::{FetchScratch, Want};
-use super::{errors, fetch_session};
+use super::{errors, fetch_session, throttle};
 use crate::base::Instant;
 use crate::fetch::{Session, SessionError, TopicRef};
 use crate::io::Runtime;
@@ -20,6 +20,7 @@ use crate::node::connection::leases::Held;
 use crate::node::connection::reply::Reply;
 use crate::node::measure::stages::{Stage, Timed};
 use crate::node::view::NodeAddress;
+use crate::security::Quota;
 use crate::shard::Isolation;
 
 /// Answers with what was read, in the stage that began then.
@@ -53,7 +54,9 @@ pub(crate) fn give<R: Runtime>(
     let mut writer: Writer = call.out.buffers().writer();
     let frame = writer.begin_frame();
     ResponseHeader { correlation_id: call.header.correlation_id }.encode(ApiKey::Fetch, version, &mut writer);
-    let start = ResponseStart { session_id, ..ResponseStart::default() };
+    let bytes: usize = wants.iter().map(|want| want.bytes).sum();
+    let throttle_time_ms = throttle::take(core, call.session, Quota::Fetch, bytes as f64);
+    let start = ResponseStart { session_id, throttle_time_ms, ..ResponseStart::default() };
     match footing {
         Footing::GoesOn { id, epoch } => {
             let mut sessions = core.fetch_sessions.borrow_mut();

@@ -141,6 +141,13 @@ pub(crate) struct Want {
     pub(crate) told: bool,
 }
 
+impl Want {
+    /// Its reader may not read it. Others are waited for all the same.
+    fn forbidden(self) -> Want {
+        Want { unknown: true, error: Some(ErrorCode::TopicAuthorizationFailed), ..self }
+    }
+}
+
 /// What a request asks of one partition.
 pub(crate) fn asked_of(partition: &Partition) -> Asked {
     Asked {
@@ -170,8 +177,12 @@ pub(crate) fn resolve<R: Runtime>(
         let by_id = version >= 13;
         let entry =
             if by_id { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.topic) };
+        // By an id that is not there nothing is named that could be judged.
+        let name = entry.map_or(topic.topic, |entry| &entry.topic.name);
+        let may = (by_id && entry.is_none()) || reader.may_read(name);
         for partition in &topic.partitions {
-            out.push(want((core, image, reader), entry, by_id, &asked_of(&partition)));
+            let want = want((core, image, reader), entry.filter(|_| may), by_id, &asked_of(&partition));
+            out.push(if may { want } else { want.forbidden() });
         }
     }
     leave_out_repeated(out);
@@ -206,17 +217,21 @@ pub(crate) fn resolve_session<R: Runtime>(
     out.clear();
     let image = catalog.image();
     // Partitions of one topic mostly stand together: its name is looked up once for a row of them.
-    let mut last: Option<(TopicRef<'_>, Option<&Rc<TopicEntry>>)> = None;
+    let mut last: Option<(TopicRef<'_>, Option<&Rc<TopicEntry>>, bool)> = None;
     for (slot, topic, asked) in session.partitions() {
-        let entry = match last {
-            Some((before, entry)) if before == topic => entry,
+        let (entry, may) = match last {
+            Some((before, entry, may)) if before == topic => (entry, may),
             _ => match topic {
-                TopicRef::Name(name) => catalog.topic(name),
-                TopicRef::Id(id) => catalog.topic_by_id(id),
+                TopicRef::Name(name) => (catalog.topic(name), reader.may_read(name)),
+                TopicRef::Id(id) => {
+                    let entry = catalog.topic_by_id(id);
+                    (entry, entry.is_none_or(|entry| reader.may_read(&entry.topic.name)))
+                }
             },
         };
-        last = Some((topic, entry));
-        let want = want((core, image, reader), entry, session.is_by_id(), asked);
+        last = Some((topic, entry, may));
+        let want = want((core, image, reader), entry.filter(|_| may), session.is_by_id(), asked);
+        let want = if may { want } else { want.forbidden() };
         out.push(Want { slot, topic: session.topic_of(slot), ..want });
     }
 }

@@ -11,9 +11,10 @@
 
 use wire::fetch::Request;
 
+use super::permit::Permit;
 use crate::base::NodeId;
 use crate::io::Runtime;
-use crate::metadata::{Image, PartitionState};
+use crate::metadata::{Image, Operation, PartitionState};
 use crate::node::core::Core;
 
 /// The first version whose consumers know that there are other replicas than the leader.
@@ -28,6 +29,7 @@ pub(crate) struct Reader<'a> {
     rack: Option<&'a str>,
     /// The listener by which it has to reach them.
     listener: &'a str,
+    permit: &'a Permit,
 }
 
 impl<'a> Reader<'a> {
@@ -36,6 +38,7 @@ impl<'a> Reader<'a> {
         listener: usize,
         version: i16,
         request: &Request<'a>,
+        permit: &'a Permit,
     ) -> Reader<'a> {
         let catalog = core.catalog();
         let settings = catalog.broker();
@@ -43,7 +46,12 @@ impl<'a> Reader<'a> {
             settings.selects_by_rack && !rack.is_empty() && settings.rack.as_deref() != Some(*rack)
         });
         let listener = core.node.advertised[listener].name.as_str();
-        Reader { takes_followers: version >= VERSION_WITH_RACKS, rack, listener }
+        Reader { takes_followers: version >= VERSION_WITH_RACKS, rack, listener, permit }
+    }
+
+    /// Whether it may read a topic.
+    pub(crate) fn may_read(&self, topic: &str) -> bool {
+        self.permit.is_free() || self.permit.topic(Operation::Read, topic).is_ok()
     }
 
     /// The replica that should serve it instead of this broker, which leads the partition with this index.

@@ -8,6 +8,7 @@ use wire::find_coordinator::{Coordinator, KEY_GROUP, KEY_TRANSACTION, Request, R
 use super::call::{Call, Pace, Refused};
 use super::{group, internal_topics};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::transactions::run::partition_of_transaction;
@@ -24,7 +25,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         KEY_TRANSACTION => there(&call, TRANSACTIONS_TOPIC).await,
         _ => Err((ErrorCode::InvalidRequest, "unknown type of coordinator")),
     };
-    let one = |key: &str| coordinator(&call, request.key_type, key, found);
+    let permit = call.permit();
+    let may = |key: &str| match request.key_type {
+        KEY_GROUP => permit.group(Operation::Describe, key),
+        KEY_TRANSACTION => permit.transactional_id(Operation::Describe, key),
+        _ => Ok(()),
+    };
+    let one = |key: &str| {
+        let may = may(key).map_err(|code| (code, "the client may not see it"));
+        coordinator(&call, request.key_type, key, may.and(found))
+    };
     let response = if version >= 4 {
         let (mut coordinators, mut pace) =
             (Vec::with_capacity(request.coordinator_keys.len()), Pace::begin(call.core));

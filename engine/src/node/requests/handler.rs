@@ -14,15 +14,16 @@ use super::{
     delete_acls, delete_groups, delete_records, delete_topics, describe_acls, describe_client_quotas,
     describe_cluster, describe_configs, describe_delegation_token, describe_groups, describe_log_dirs,
     describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
-    describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
+    describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, gate, heartbeat,
     incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
     list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, produce_refused, remove_raft_voter, sync_group,
-    txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    offset_fetch, offset_for_leader_epoch, produce, produce_refused, remove_raft_voter, sasl_authenticate,
+    sasl_handshake, sync_group, throttle, txn_offset_commit, unregister_broker, update_features,
+    write_txn_markers,
 };
 use crate::base::CoreId;
 use crate::io::Runtime;
-use crate::node::connection::client::{Client, Handled, Moving, Service};
+use crate::node::connection::client::{Client, Handled, Known, Moving, Service};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::Piece;
 use crate::node::connection::reply::Reply;
@@ -30,6 +31,10 @@ use crate::node::core::Core;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::mail::Mail;
 use crate::node::measure::counters::Reason;
+use crate::security::{Login, Quota, Who};
+
+/// The shortest request: API key, version, correlation id.
+const REQUEST_BYTES_MIN: usize = 8;
 
 /// Serves the connections of one core.
 pub struct Handler<R: Runtime> {
@@ -60,13 +65,24 @@ impl<R: Runtime> Handler<R> {
         frame: &[u8],
         out: &Rc<Outbox<Piece<R>>>,
     ) -> Result<Handled, Refused> {
+        let core = &self.core;
+        if session.login.as_ref().is_some_and(|login| login.is_raw()) {
+            return Box::pin(sasl_authenticate::serve_raw(core, session, frame, out))
+                .await
+                .map(|()| Handled::Here);
+        }
         let mut body = Reader::new(frame);
         let header = RequestHeader::decode(&mut body)?;
+        if session.login.is_some() {
+            gate::pass(session, header.api_key, core.monotonic())?;
+        }
+        if !core.catalog().image().quotas().is_empty() {
+            Box::pin(throttle::begin(core, session, header.client_id.as_deref().unwrap_or_default())).await;
+        }
         if header.api_key == ApiKey::Produce {
-            produce::serve(&self.core, &header, body, out, &mut session.home).await?;
+            produce::serve(core, &header, body, out, session).await?;
             return Ok(Handled::Here);
         }
-        let core = &self.core;
         let mut call = Call { core, session, header, body, out };
         let mut fetch = None;
         if call.header.api_key == ApiKey::Fetch {
@@ -96,6 +112,8 @@ impl<R: Runtime> Handler<R> {
                 ApiKey::ConsumerGroupHeartbeat => consumer_group_heartbeat::serve(call).await,
                 ApiKey::ConsumerGroupDescribe => consumer_group_describe::serve(call).await,
                 ApiKey::ApiVersions => api_versions::serve(call),
+                ApiKey::SaslHandshake => sasl_handshake::serve(call).await,
+                ApiKey::SaslAuthenticate => sasl_authenticate::serve(call).await,
                 ApiKey::CreateTopics => create_topics::serve(call).await,
                 ApiKey::DeleteTopics => delete_topics::serve(call).await,
                 ApiKey::DeleteRecords => delete_records::serve(call).await,
@@ -107,8 +125,8 @@ impl<R: Runtime> Handler<R> {
                 ApiKey::WriteTxnMarkers => write_txn_markers::serve(call).await,
                 ApiKey::TxnOffsetCommit => txn_offset_commit::serve(call).await,
                 ApiKey::DescribeAcls => describe_acls::serve(call),
-                ApiKey::CreateAcls => create_acls::serve(call),
-                ApiKey::DeleteAcls => delete_acls::serve(call),
+                ApiKey::CreateAcls => create_acls::serve(call).await,
+                ApiKey::DeleteAcls => delete_acls::serve(call).await,
                 ApiKey::DescribeConfigs => describe_configs::serve(call).await,
                 ApiKey::AlterConfigs => alter_configs::serve(call).await,
                 ApiKey::AlterReplicaLogDirs => alter_replica_log_dirs::serve(call),
@@ -122,9 +140,9 @@ impl<R: Runtime> Handler<R> {
                 ApiKey::ListPartitionReassignments => list_partition_reassignments::serve(call).await,
                 ApiKey::OffsetDelete => offset_delete::serve(call).await,
                 ApiKey::DescribeClientQuotas => describe_client_quotas::serve(call),
-                ApiKey::AlterClientQuotas => alter_client_quotas::serve(call),
+                ApiKey::AlterClientQuotas => alter_client_quotas::serve(call).await,
                 ApiKey::DescribeUserScramCredentials => describe_user_scram_credentials::serve(call),
-                ApiKey::AlterUserScramCredentials => alter_user_scram_credentials::serve(call),
+                ApiKey::AlterUserScramCredentials => alter_user_scram_credentials::serve(call).await,
                 ApiKey::DescribeQuorum => describe_quorum::serve(call).await,
                 ApiKey::DescribeCluster => describe_cluster::serve(call),
                 ApiKey::DescribeProducers => describe_producers::serve(call).await,
@@ -148,9 +166,35 @@ impl<R: Runtime> Service<R> for Handler<R> {
     type Session = Session<R>;
 
     fn open(&self, client: Client) -> Session<R> {
-        let Client { peer, listener, moved } = client;
-        let slot = self.core.node.slots.take(self.core.id);
-        Session { peer, listener, home: Home::new(slot, moved), fetch: FetchScratch::default() }
+        let Client { peer, listener, moved, known } = client;
+        let node = &self.core.node;
+        let logs_in = node.settings.security.listeners[listener].protocol.has_logins();
+        // Where clients log in, a certificate says nothing of who they are.
+        let known = known.filter(|known| known.mechanism.is_some() == logs_in);
+        let login = known.as_ref().and_then(|known| Some(Login::again(known.mechanism?, known.who.name())));
+        Session {
+            peer,
+            listener,
+            home: Home::new(node.slots.take(self.core.id), moved),
+            who: Rc::new(known.map_or_else(|| Who::anonymous(peer.ip()), |known| known.who)),
+            login: logs_in.then(|| Box::new(login.unwrap_or_default())),
+            limits: None,
+            fetch: FetchScratch::default(),
+        }
+    }
+
+    fn known(&self, session: &Session<R>) -> Option<Known> {
+        let mechanism = session.login.as_ref().and_then(|login| login.mechanism());
+        let is_known = session.login.is_none() || mechanism.is_some();
+        is_known.then(|| Known { who: (*session.who).clone(), mechanism })
+    }
+
+    fn frame_bytes(&self, session: &Session<R>) -> (usize, usize) {
+        match &session.login {
+            Some(login) if login.is_raw() => (1, gate::STRANGERS_BYTES_MAX),
+            Some(login) if login.mechanism().is_none() => (REQUEST_BYTES_MIN, gate::STRANGERS_BYTES_MAX),
+            _ => (REQUEST_BYTES_MIN, usize::MAX),
+        }
     }
 
     fn refusal(&self, start: &[u8], len: usize, out: &Outbox<Piece<R>>) -> Option<Reply<Piece<R>>> {
@@ -163,7 +207,17 @@ impl<R: Runtime> Service<R> for Handler<R> {
         frame: &[u8],
         out: &Rc<Outbox<Piece<R>>>,
     ) -> Result<Handled, Reason> {
-        let refused = match self.serve(session, frame, out).await {
+        let served = match throttle::is_timed(session) {
+            false => self.serve(session, frame, out).await,
+            // Boxed, as it is rare: its state would make every connection larger.
+            true => {
+                let work = self.serve(session, frame, out);
+                let (served, busy) = Box::pin(throttle::timed(&self.core, work)).await;
+                throttle::take(&self.core, session, Quota::Requests, busy.as_secs_f64() * 100.0);
+                served
+            }
+        };
+        let refused = match served {
             Ok(handled) => return Ok(handled),
             Err(refused) => refused,
         };

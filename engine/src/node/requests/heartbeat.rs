@@ -6,6 +6,7 @@ use super::call::{Call, Refused};
 use super::group;
 use crate::group::{Answer, Ask, MemberRef};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -15,7 +16,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         member: request.member_id.to_owned(),
         instance: request.group_instance_id.map(str::to_owned),
     };
-    let error_code = match group::ask(call.core, request.group_id, Ask::Heartbeat(who)).await {
+    let answered = match call.permit().group(Operation::Read, request.group_id) {
+        Ok(()) => group::ask(call.core, request.group_id, Ask::Heartbeat(who)).await,
+        Err(code) => Err(code),
+    };
+    let error_code = match answered {
         Ok(Answer::Heartbeat(result)) => group::code(result),
         Ok(other) => unreachable!("a heartbeat is answered with {other:?}"),
         Err(code) => code,

@@ -7,6 +7,7 @@ use wire::init_producer_id::{Request, Response};
 use super::call::{Call, Refused};
 use super::{errors, transaction};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::txn::{Ask, Producer, What};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -19,6 +20,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let has_id = request.producer_id != -1;
     let response = if has_id != (request.producer_epoch != -1) {
         refused(ErrorCode::InvalidRequest)
+    } else if let Err(code) = match request.transactional_id {
+        Some(id) => call.permit().transactional_id(Operation::Write, id),
+        None => call.permit().idempotent_write(),
+    } {
+        refused(code)
     } else if let Some(id) = request.transactional_id {
         let known = has_id.then_some(Producer { id: request.producer_id, epoch: request.producer_epoch });
         let what = What::Begin { timeout_ms: request.transaction_timeout_ms, known, fresh: None };

@@ -11,6 +11,7 @@ use super::call::{Call, Refused};
 use super::group;
 use crate::group::{Answer, Ask, JoinAsk, MemberRef, Protocol};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -41,7 +42,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         known_id_required: version >= 4,
         may_skip_assignment: version >= 9,
     };
-    let joined = match group::ask(call.core, request.group_id, Ask::Join(ask)).await {
+    let may = call.permit().group(Operation::Read, request.group_id);
+    let answered = match may {
+        Ok(()) => group::ask(call.core, request.group_id, Ask::Join(ask)).await,
+        Err(code) => Err(code),
+    };
+    let joined = match answered {
         Ok(Answer::Join(answer)) => answer.map_err(|(error, member)| (group::of_group(error), member)),
         Ok(other) => unreachable!("a join is answered with {other:?}"),
         Err(code) => Err((code, member)),

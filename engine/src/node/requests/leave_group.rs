@@ -9,6 +9,7 @@ use super::call::{Call, Refused};
 use super::group;
 use crate::group::{Answer, Ask, Leaver};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -25,7 +26,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.members.iter().map(leaver).collect()
     };
     let ask = Ask::Leave { group: request.group_id.to_owned(), members };
-    let left = match group::ask(call.core, request.group_id, ask).await {
+    let answered = match call.permit().group(Operation::Read, request.group_id) {
+        Ok(()) => group::ask(call.core, request.group_id, ask).await,
+        Err(code) => Err(code),
+    };
+    let left = match answered {
         Ok(Answer::Leave(answer)) => answer.map_err(group::of_group),
         Ok(other) => unreachable!("a leave is answered with {other:?}"),
         Err(code) => Err(code),

@@ -11,6 +11,7 @@ use wire::list_config_resources::{ConfigResource, Request, Response};
 
 use super::call::{Call, Refused};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 
 /// Every type that version 1 may ask for.
 const KNOWN: [i8; 5] =
@@ -19,6 +20,10 @@ const KNOWN: [i8; 5] =
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let version = call.version();
     let request: Request = call.decode()?;
+    if let Err(code) = call.permit().cluster(Operation::DescribeConfigs) {
+        call.answer(&Response { error_code: code, ..Response::default() });
+        return Ok(());
+    }
     let known: &[i8] = if version == 0 { &[RESOURCE_CLIENT_METRICS] } else { &KNOWN };
     if request.resource_types.iter().any(|t| !known.contains(t)) {
         call.answer(&Response { error_code: ErrorCode::UnsupportedVersion, ..Response::default() });

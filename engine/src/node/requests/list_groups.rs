@@ -8,10 +8,12 @@ use wire::list_groups::{ListedGroup, Request, Response};
 use super::call::{Call, Refused};
 use crate::base::CoreId;
 use crate::io::Runtime;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
-    let mut groups = Vec::new();
+    let (mut groups, permit) = (Vec::new(), call.permit());
+    let sees_all = permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     let mut error_code = ErrorCode::None;
     let wanted = |filter: &[&str], word: &str| {
         filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(word))
@@ -24,6 +26,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         for listed in list {
             if !wanted(&request.states_filter, listed.state)
                 || !wanted(&request.types_filter, listed.group_type)
+                || !(sees_all || permit.sees(Operation::Describe, ResourceType::Group, &listed.group))
             {
                 continue;
             }

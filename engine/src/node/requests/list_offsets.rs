@@ -14,6 +14,7 @@ use super::fetch_plan::check_epoch;
 use super::{errors, named};
 use crate::base::PartitionKey;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::shard::{FetchError, TimedOffset};
@@ -25,16 +26,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Err(Refused::Replica);
     }
     let catalog = call.core.catalog();
-    let committed = request.isolation_level == 1;
+    let (committed, permit) = (request.isolation_level == 1, call.permit());
     let named = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
     let repeated = named::repeated(named);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut pace = Pace::begin(call.core);
     for topic in &request.topics {
+        let refused = permit.topic(Operation::Describe, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             partitions.push(if repeated.contains(&(topic.name, asked.partition_index)) {
                 failed(asked.partition_index, ErrorCode::InvalidRequest)
+            } else if let Some(code) = refused {
+                failed(asked.partition_index, code)
             } else {
                 offset(call.core, &catalog, version, topic, asked, committed).await
             });

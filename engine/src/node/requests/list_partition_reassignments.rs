@@ -7,11 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::list_partition_reassignments::{OngoingPartition, OngoingTopic, Request, Response};
 
 use super::call::{Call, Refused};
+use super::errors;
+use super::errors::told;
 use crate::base::CoreId;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
+    if let Err(code) = call.permit().cluster(Operation::Describe) {
+        let (error_code, error_message) = told(Err(errors::of_permit(code)));
+        call.answer(&Response { error_code, error_message, ..Response::default() });
+        return Ok(());
+    }
     let view = call.view();
     let asked = request.topics.as_deref().map(|topics| {
         let named = topics.iter().flat_map(|t| t.partition_indexes.iter().map(|index| (t.name, *index)));

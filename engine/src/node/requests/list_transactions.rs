@@ -10,6 +10,7 @@ use wire::list_transactions::{Request, Response, TransactionState};
 use super::call::{Call, Refused};
 use crate::base::CoreId;
 use crate::io::Runtime;
+use crate::metadata::{Operation, ResourceType};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::txn::{State, Transaction};
 
@@ -80,6 +81,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     if error_code != ErrorCode::None {
         transaction_states.clear();
     }
+    let permit = call.permit();
+    transaction_states.retain(|state: &TransactionState<'_>| {
+        permit.sees(Operation::Describe, ResourceType::TransactionalId, &state.transactional_id)
+    });
     let unknown_state_filters = unknown.into_iter().map(Cow::Borrowed).collect();
     call.answer(&Response { error_code, unknown_state_filters, transaction_states, ..Response::default() });
     Ok(())

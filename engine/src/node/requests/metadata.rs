@@ -9,12 +9,13 @@ use wire::metadata::{Broker, Partition, Request, RequestTopic, Response, Topic};
 
 use super::call::{Call, Pace, Refused};
 use super::create_topics::create;
+use super::permit::Permit;
 use super::{errors, operations};
 use crate::base::TopicId;
 use crate::controller::{CreateTopic, check_topic_name};
 use crate::io::Runtime;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
-use crate::node::core::Core;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::view::View;
 
@@ -41,17 +42,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         && named.is_some_and(|n| n.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()));
     let asked = named.map(asked);
     if let Some(asked) = asked.as_ref().filter(|_| !is_early) {
-        create_missing(call.core, &request, asked).await;
+        create_missing(&call, &request, asked).await;
     }
     let catalog = call.core.catalog();
     let view = call.view();
-    let operations = operations::told(request.include_topic_authorized_operations, operations::TOPIC);
+    let desk = Desk {
+        catalog: &catalog,
+        view,
+        permit: call.permit(),
+        tells_operations: request.include_topic_authorized_operations,
+        may_create: request.allow_auto_topic_creation && catalog.broker().auto_create_topics,
+    };
     let topics = match (named, asked) {
         (Some(named), _) if is_early => named.iter().map(too_early).collect(),
         (_, Some(asked)) => {
             let (mut told, mut pace) = (Vec::with_capacity(asked.len()), Pace::begin(call.core));
             for asked in asked {
-                told.push(look_up(&catalog, asked, view, operations));
+                told.push(desk.look_up(asked));
                 pace.step().await;
             }
             told
@@ -59,7 +66,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         (_, None) => {
             let mut all: Vec<&Rc<TopicEntry>> = catalog.topics().collect();
             all.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
-            all.into_iter().map(|entry| found(&catalog, entry, view, operations)).collect()
+            all.retain(|entry| desk.permit.sees(Operation::Describe, ResourceType::Topic, &entry.topic.name));
+            all.into_iter().map(|entry| desk.found(entry)).collect()
         }
     };
     let response = Response {
@@ -78,7 +86,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         topics,
         cluster_authorized_operations: operations::told(
             request.include_cluster_authorized_operations,
-            operations::CLUSTER,
+            operations::of_cluster(&desk.permit),
         ),
         ..Response::default()
     };
@@ -101,7 +109,8 @@ fn asked<'a>(named: &[RequestTopic<'a>]) -> Vec<Asked<'a>> {
 
 /// Creates what may be created of the topics that are asked for by name and not there. What cannot be
 /// is answered like any other topic that does not exist.
-async fn create_missing<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, asked: &[Asked<'_>]) {
+async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, asked: &[Asked<'_>]) {
+    let (core, permit) = (call.core, call.permit());
     let catalog = core.catalog();
     if !request.allow_auto_topic_creation || !catalog.broker().auto_create_topics {
         return;
@@ -113,7 +122,8 @@ async fn create_missing<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, a
             && catalog.topic(name).is_none()
             && check_topic_name(name).is_ok()
             && missing.len() < TOPICS_PER_REQUEST_MAX
-            && !missing.iter().any(|m| m.name == name);
+            && !missing.iter().any(|m| m.name == name)
+            && may_create(&permit, name);
         if wanted {
             missing.push(CreateTopic::with_defaults(name));
         }
@@ -133,20 +143,76 @@ async fn create_missing<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, a
     }
 }
 
-fn look_up(catalog: &Catalog, asked: Asked<'_>, view: View<'_>, operations: i32) -> Topic<'static> {
-    let entry = match asked {
-        Asked::Name(name) => catalog.topic(name),
-        Asked::Id(id) => catalog.topic_by_id(id),
-    };
-    match (entry, asked) {
-        (Some(entry), _) => found(catalog, entry, view, operations),
+/// Whether a topic of this name may come to be because somebody asked for it.
+fn may_create(permit: &Permit, name: &str) -> bool {
+    permit.sees(Operation::Describe, ResourceType::Topic, name)
+        && (permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
+            || permit.topic(Operation::Create, name).is_ok())
+}
+
+/// What topics are told from.
+struct Desk<'a> {
+    catalog: &'a Catalog,
+    view: View<'a>,
+    permit: Permit,
+    tells_operations: bool,
+    /// Topics that are not there would have been created.
+    may_create: bool,
+}
+
+impl Desk<'_> {
+    fn operations(&self, name: &str) -> i32 {
+        let may = || self.permit.operations(operations::TOPIC, ResourceType::Topic, name);
+        if self.tells_operations { may() } else { operations::told(false, 0) }
+    }
+
+    fn found(&self, entry: &TopicEntry) -> Topic<'static> {
+        found(self.catalog, entry, self.view, self.operations(&entry.topic.name))
+    }
+
+    fn look_up(&self, asked: Asked<'_>) -> Topic<'static> {
+        let entry = match asked {
+            Asked::Name(name) => self.catalog.topic(name),
+            Asked::Id(id) => self.catalog.topic_by_id(id),
+        };
+        let name = match asked {
+            Asked::Name(name) => Some(name),
+            Asked::Id(_) => entry.map(|entry| entry.topic.name.as_str()),
+        };
+        let refused = name.and_then(|name| self.permit.topic(Operation::Describe, name).err());
+        let is_uncreated = entry.is_none() && self.may_create && !self.permit.is_free();
+        let refused = refused.or_else(|| {
+            let name = name.filter(|name| is_uncreated && !may_create(&self.permit, name));
+            name.map(|_| ErrorCode::TopicAuthorizationFailed)
+        });
+        match (refused, asked) {
+            (None, _) => look_up(entry.map(|entry| self.found(entry)), asked, || {
+                self.operations(name.unwrap_or_default())
+            }),
+            // Neither the name of an id nor the id of a name is told.
+            (Some(error_code), Asked::Name(name)) => Topic {
+                error_code,
+                name: Some(Cow::Owned(name.to_owned())),
+                topic_authorized_operations: self.operations(name),
+                ..Topic::default()
+            },
+            (Some(error_code), Asked::Id(id)) => {
+                Topic { error_code, name: None, topic_id: id.0, ..Topic::default() }
+            }
+        }
+    }
+}
+
+fn look_up(found: Option<Topic<'static>>, asked: Asked<'_>, operations: impl Fn() -> i32) -> Topic<'static> {
+    match (found, asked) {
+        (Some(found), _) => found,
         (None, Asked::Name(name)) => Topic {
             error_code: match check_topic_name(name) {
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,
             },
             name: Some(Cow::Owned(name.to_owned())),
-            topic_authorized_operations: operations,
+            topic_authorized_operations: operations(),
             ..Topic::default()
         },
         (None, Asked::Id(id)) => {

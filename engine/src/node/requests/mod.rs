@@ -12,15 +12,18 @@
 //! | `internal_topics` | the topics of coordinators, created on first need |
 //! | `home` | the core that a reader belongs to |
 //! | `named` | the partitions that a request names |
-//! | `operations` | what a client may do with a topic, a group, the cluster |
+//! | `operations` | what there is to do with a topic, a group, the cluster |
+//! | `gate`, `permit`, `throttle` | who is heard at all; what a client may do; how long it rests that took too much |
 //! | `raft_voters` | what the APIs share that have others vote on the metadata |
+//! | `acl`, `quota_entity` | what the APIs of ACLs share, and those of quotas |
 //! | `config_resource` | what the config APIs share |
 //! | the rest | one file per API |
 //!
-//! Invariants: Produce appends in arrival order before the next request is looked at; an answer to acks
+//! Invariants: a handler asks `permit` before it looks at what a request names; Produce appends in arrival order before the next request is looked at; an answer to acks
 //! 1 or all leaves after its tickets are durable; acks 0 is never answered, and closes on an error; a
 //! Produce is never answered with UNKNOWN_SERVER_ERROR, which clients take for the loss of a sequence.
 
+mod acl;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod add_raft_voter;
@@ -63,6 +66,7 @@ pub(crate) mod fetch_plan;
 pub(crate) mod fetch_reader;
 pub(crate) mod fetch_session;
 pub(crate) mod find_coordinator;
+pub(crate) mod gate;
 pub(crate) mod group;
 pub(crate) mod handler;
 pub(crate) mod heartbeat;
@@ -84,15 +88,20 @@ pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod operations;
+pub(crate) mod permit;
 pub(crate) mod produce;
 pub(crate) mod produce_check;
 pub(crate) mod produce_refused;
 pub(crate) mod produce_remote;
 pub(crate) mod produce_told;
+mod quota_entity;
 mod raft_voters;
 pub(crate) mod remove_raft_voter;
+pub(crate) mod sasl_authenticate;
+pub(crate) mod sasl_handshake;
 pub(crate) mod served;
 pub(crate) mod sync_group;
+pub(crate) mod throttle;
 pub(crate) mod transaction;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;

@@ -10,6 +10,7 @@ use super::group;
 use crate::base::TopicId;
 use crate::group::{Answer, Ask, CommitAsk, CommitOffset, MemberRef};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
@@ -18,15 +19,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     let items = request.topics.iter().map(|t| t.partitions.len()).sum();
     Refused::above(ITEMS_PER_REQUEST_MAX, items)?;
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
+    let refused_group = permit.group(Operation::Read, request.group_id).err();
     let mut offsets = Vec::with_capacity(items);
     // The verdict on each partition; `None` waits for the coordinator's.
     let mut verdicts: Vec<Option<ErrorCode>> = Vec::with_capacity(items);
     let mut pace = Pace::begin(call.core);
     for topic in &request.topics {
         let (name, partitions, unknown) = resolve(&catalog, topic, version);
+        let named = if version >= 10 { name } else { Some(topic.name) };
+        let refused = named.and_then(|name| permit.topic(Operation::Read, name).err());
         for partition in &topic.partitions {
             pace.step().await;
+            if let Some(code) = refused_group.or(refused) {
+                verdicts.push(Some(code));
+                continue;
+            }
             let exists = usize::try_from(partition.partition_index).is_ok_and(|i| i < partitions);
             let Some(name) = name.filter(|_| exists) else {
                 verdicts.push(Some(unknown));

@@ -10,6 +10,7 @@ use super::group;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Answer, Ask};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -24,7 +25,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         })
         .collect();
     let ask = Ask::DeleteOffsets { group: request.group_id.to_owned(), partitions };
-    let results = match group::ask(call.core, request.group_id, ask).await {
+    let permit = call.permit();
+    let hidden = request.topics.iter().map(|topic| permit.topic(Operation::Read, topic.name));
+    let may =
+        permit.group(Operation::Delete, request.group_id).and_then(|()| hidden.collect::<Result<(), _>>());
+    let answered = match may {
+        Ok(()) => group::ask(call.core, request.group_id, ask).await,
+        Err(code) => Err(code),
+    };
+    let results = match answered {
         Ok(Answer::DeleteOffsets(results)) => results.map_err(group::of_group),
         Ok(other) => unreachable!("a deletion is answered with {other:?}"),
         Err(code) => Err(code),

@@ -17,6 +17,7 @@ use crate::base::TopicId;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Committed, Fetched};
 use crate::io::Runtime;
+use crate::metadata::{Operation, ResourceType};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 /// The first version whose answer has an error of its own. Before, each partition carries it.
@@ -66,21 +67,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let (topics, code) = offsets(&call, request.group_id, (None, -1), asked).await?;
     let partition_code = if version < VERSION_WITH_ERROR { code } else { ErrorCode::None };
     let stable = request.require_stable;
-    let topics = topics.into_iter().map(|(asked, fetched)| TopicOffsets {
-        name: Cow::Owned(asked.name.unwrap_or_default()),
-        partitions: fetched
-            .into_iter()
-            .map(|f| {
-                let ((committed_offset, committed_leader_epoch, metadata), error) = fields(&f, stable);
-                PartitionOffset {
-                    partition_index: f.partition,
-                    committed_offset,
-                    committed_leader_epoch,
-                    metadata: Some(metadata),
-                    error_code: if partition_code == ErrorCode::None { error } else { partition_code },
-                }
-            })
-            .collect(),
+    let permit = call.permit();
+    let topics = topics.into_iter().map(|(asked, fetched)| {
+        let name = asked.name.unwrap_or_default();
+        let refused = permit.topic(Operation::Describe, &name).err();
+        TopicOffsets {
+            name: Cow::Owned(name),
+            partitions: fetched
+                .into_iter()
+                .map(|f| {
+                    let ((committed_offset, committed_leader_epoch, metadata), error) =
+                        judged(refused, &f, stable);
+                    PartitionOffset {
+                        partition_index: f.partition,
+                        committed_offset,
+                        committed_leader_epoch,
+                        metadata: Some(metadata),
+                        error_code: if partition_code == ErrorCode::None { error } else { partition_code },
+                    }
+                })
+                .collect(),
+        }
     });
     let topics = topics.collect();
     call.answer(&Response { topics, error_code: code, ..Response::default() });
@@ -103,7 +110,7 @@ async fn of_group<R: Runtime>(
     version: i16,
     require_stable: bool,
 ) -> Result<GroupResult<'static>, Refused> {
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
     let asked = group.topics.as_ref().map(|topics| {
         let asked = |t: &wire::offset_fetch::GroupTopic<'_>| Asked {
             name: match version {
@@ -119,13 +126,15 @@ async fn of_group<R: Runtime>(
         offsets(call, group.group_id, (group.member_id, group.member_epoch), asked).await?;
     let topics = topics.into_iter().filter_map(|(asked, fetched)| {
         let known = asked.name.is_some();
+        let refused = asked.name.as_ref().and_then(|name| permit.topic(Operation::Describe, name).err());
         // A topic that was found by its name is told by its id, if it still has one.
         let id = match (&asked.name, version) {
             (Some(name), 10..) if asked.id.is_nil() => catalog.topic(name)?.topic.id.0,
             _ => asked.id,
         };
         let partitions = fetched.into_iter().map(|f| {
-            let ((committed_offset, committed_leader_epoch, metadata), error) = fields(&f, require_stable);
+            let ((committed_offset, committed_leader_epoch, metadata), error) =
+                judged(refused, &f, require_stable);
             GroupPartitionOffset {
                 partition_index: f.partition,
                 committed_offset,
@@ -160,6 +169,22 @@ async fn offsets<R: Runtime>(
     member: (Option<&str>, i32),
     asked: Option<Vec<Asked>>,
 ) -> Result<(Vec<(Asked, Vec<Fetched>)>, ErrorCode), Refused> {
+    let permit = call.permit();
+    if let Err(code) = permit.group(Operation::Describe, group) {
+        // Up to version 1 each partition carries the error.
+        let none = |a: Asked| {
+            let nothing = |&partition: &i32| Fetched {
+                topic: String::new(),
+                partition,
+                committed: None,
+                is_unstable: false,
+            };
+            let fetched = a.partitions.iter().map(nothing).collect();
+            (a, fetched)
+        };
+        let is_old = call.version() < VERSION_WITH_ERROR;
+        return Ok((asked.into_iter().flatten().filter(|_| is_old).map(none).collect(), code));
+    }
     let items = asked.iter().flatten().map(|a| a.partitions.len()).sum();
     Refused::above(ITEMS_PER_REQUEST_MAX, items)?;
     let asked = asked.map(each_once);
@@ -201,7 +226,7 @@ async fn offsets<R: Runtime>(
                     committed: None,
                     is_unstable: false,
                 };
-                let partitions =
+                let partitions: Vec<Fetched> =
                     asked.partitions.iter().map(|&p| fetched.next().unwrap_or_else(|| none(p))).collect();
                 topics.push((asked, partitions));
             }
@@ -213,12 +238,27 @@ async fn offsets<R: Runtime>(
                 while let Some(more) = fetched.next_if(|f| f.topic == name) {
                     partitions.push(more);
                 }
+                if !permit.sees(Operation::Describe, ResourceType::Topic, &name) {
+                    continue;
+                }
                 topics
                     .push((Asked { name: Some(name), id: Uuid::nil(), partitions: Vec::new() }, partitions));
             }
         }
     }
     Ok((topics, code))
+}
+
+/// As [`fields`], unless its reader may not see the topic.
+fn judged(
+    refused: Option<ErrorCode>,
+    fetched: &Fetched,
+    require_stable: bool,
+) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
+    match refused {
+        Some(code) => ((-1, -1, Cow::Borrowed("")), code),
+        None => fields(fetched, require_stable),
+    }
 }
 
 /// Offset, leader epoch and text; -1 and nothing where none was committed, or where a transaction may still change that and the

@@ -12,6 +12,7 @@ use super::fetch_plan::check_epoch;
 use super::{errors, named};
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::core::Core;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -21,15 +22,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Err(Refused::Replica);
     }
     let core = call.core.clone();
-    let catalog = core.catalog();
+    let (catalog, permit) = (core.catalog(), call.permit());
     let mut results = Vec::new();
     // What is asked of each core, with the place of its answer.
     let mut asked: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
     let mut pace = Pace::begin(call.core);
     for topic in &request.topics {
+        let refused = permit.topic(Operation::Describe, topic.topic).err();
         for want in &topic.partitions {
             pace.step().await;
-            let found = named::find_led(&core, &catalog, topic.topic, want.partition).and_then(|found| {
+            let may = refused.map_or(Ok(()), Err);
+            let found = may.and_then(|()| named::find_led(&core, &catalog, topic.topic, want.partition));
+            let found = found.and_then(|found| {
                 match check_epoch(want.current_leader_epoch, found.1.leader_epoch.0) {
                     Some(code) => Err(code),
                     None => Ok(found),

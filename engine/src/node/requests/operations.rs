@@ -1,7 +1,9 @@
-//! Authorized operations: a bit for each of Kafka's operations (KIP-430). While there is no authorizer a client
-//! may do whatever exists for a resource.
+//! Authorized operations: a bit for each of Kafka's operations (KIP-430).
 
 use wire::metadata::OPERATIONS_NOT_ASKED;
+
+use super::permit::Permit;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 
 const READ: i32 = 1 << 3;
 
@@ -33,6 +35,14 @@ pub(crate) const GROUP: i32 = READ | DELETE | DESCRIBE | DESCRIBE_CONFIGS | ALTE
 /// What exists for the cluster.
 pub(crate) const CLUSTER: i32 =
     CREATE | ALTER | DESCRIBE | CLUSTER_ACTION | DESCRIBE_CONFIGS | ALTER_CONFIGS | IDEMPOTENT_WRITE;
+
+/// Those that a client may do to the cluster: none where it may not even see it.
+pub(crate) fn of_cluster(permit: &Permit) -> i32 {
+    match permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
+        true => permit.operations(CLUSTER, ResourceType::Cluster, CLUSTER_NAME),
+        false => 0,
+    }
+}
 
 /// The operations of a resource, if they are asked for.
 pub(crate) fn told(asked: bool, operations: i32) -> i32 {

@@ -8,14 +8,15 @@ use uuid::Uuid;
 use wire::produce::{BatchIndexAndErrorMessage, PartitionData, PartitionResponse, Request, ResponseWriter};
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 
-use super::call::Refused;
-use super::errors;
-use super::home::Home;
+use super::call::{Refused, Session};
+use super::permit::Permit;
 use super::produce_check::{Checked, check_aside, check_now};
 use super::produce_remote::{Remote, RemotePart};
 use super::produce_told::{timed, told_time};
+use super::{errors, throttle};
 use crate::base::{CoreId, Now, PartitionKey, Present, TopicId, Verification};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::TopicEntry;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::Piece;
@@ -26,6 +27,7 @@ use crate::node::measure::stages::Stage;
 use crate::node::purgatory::produce::{Acks, Taken, Then};
 use crate::node::transactions::produced::Admissions;
 use crate::record::{BatchError, BatchHeader};
+use crate::security::Quota;
 use crate::shard::{AppendError, Appended};
 
 /// Another core that learns of a refused batch is sent so much, in bytes: header, errand and its place in the mail.
@@ -76,15 +78,22 @@ pub(crate) async fn serve<R: Runtime>(
     header: &RequestHeader<'_>,
     mut body: Reader<'_>,
     out: &Rc<Outbox<Piece<R>>>,
-    home: &mut Home,
+    session: &mut Session<R>,
 ) -> Result<(), Refused> {
     let version = header.api_version;
+    let bytes = body.remaining();
     let request = Request::decode(version, &mut body)?;
+    let permit = Permit::of(core, session);
+    // Then nothing of it is let in.
+    let refused_id =
+        request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
     core.counters.produce_requests.add(1);
     let admissions = match request.transactional_id {
         // Boxed, as those without transactions have no part in it: its state would make every connection larger.
-        Some(id) => Box::pin(core.admit(&core.catalog(), id, version, &request)).await,
-        None => Admissions::new(),
+        Some(id) if refused_id.is_none() => {
+            Box::pin(core.admit(&core.catalog(), id, version, &request, &permit)).await
+        }
+        _ => Admissions::new(),
     };
     let Present { now, later_max_ms } = core.shard.present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
@@ -93,7 +102,7 @@ pub(crate) async fn serve<R: Runtime>(
     core.clocks.took(Stage::ProduceParse, arrived, shared.now.mono);
     let slot = (request.acks != 0).then(|| out.reserve());
     if slot.is_none() {
-        home.stay();
+        session.home.stay();
     }
     let catalog = core.catalog();
 
@@ -111,8 +120,18 @@ pub(crate) async fn serve<R: Runtime>(
             catalog.topic(topic.name)
         };
         results.topic(topic.name, topic.topic_id, topic.partition_data.len());
+        let name = entry.map_or(topic.name, |entry| &entry.topic.name);
+        // A topic that is not there under an id has no name that could be judged, nor one that could be told.
+        let refused_topic = match entry.is_none() && version >= 13 {
+            true => None,
+            false => refused_id.or(permit.topic(Operation::Write, name).err()),
+        };
         for partition in &topic.partition_data {
-            let result = match shared.append(entry, topic.topic_id, &partition).await {
+            let outcome = match refused_topic {
+                Some(code) => Outcome::refused(code),
+                None => shared.append(entry, topic.topic_id, &partition).await,
+            };
+            let result = match outcome {
                 Outcome::Here { key, appended, append_time } => {
                     taken.add(key, &appended, results.position());
                     accepted(partition.index, &appended, append_time)
@@ -130,7 +149,8 @@ pub(crate) async fn serve<R: Runtime>(
             results.partition(&result);
         }
     }
-    results.finish(&wire::produce::ResponseEnd::default());
+    let throttle_time_ms = throttle::take(core, session, Quota::Produce, bytes as f64);
+    results.finish(&wire::produce::ResponseEnd { throttle_time_ms, ..wire::produce::ResponseEnd::default() });
     writer.end_frame(frame);
     core.counters.produce_errors.add(refused);
     let appended = core.monotonic();

@@ -4,14 +4,20 @@ use wire::ErrorCode;
 use wire::remove_raft_voter::{Request, Response};
 
 use super::call::{Call, Refused};
+use super::errors;
 use super::errors::told;
 use super::raft_voters::change_voters;
 use crate::base::NodeId;
 use crate::io::Runtime;
-use crate::metadata::ReplicaKey;
+use crate::metadata::{Operation, ReplicaKey};
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        let (error_code, error_message) = told(Err(errors::of_permit(code)));
+        call.answer(&Response { error_code, error_message, ..Response::default() });
+        return Ok(());
+    }
     let key = ReplicaKey { node: NodeId(request.voter_id), directory: request.voter_directory_id };
     let id = key.node.0;
     let changed = change_voters(call.core, request.cluster_id, move |_, mut voters| {

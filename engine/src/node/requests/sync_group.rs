@@ -9,6 +9,7 @@ use super::call::{Call, Refused};
 use super::group;
 use crate::group::{Answer, Ask, MemberRef, SyncAsk};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -29,7 +30,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             .map(|a| (a.member_id.to_owned(), Bytes::copy_from_slice(a.assignment)))
             .collect(),
     };
-    let synced = match group::ask(call.core, request.group_id, Ask::Sync(ask)).await {
+    let may = call.permit().group(Operation::Read, request.group_id);
+    let answered = match may {
+        Ok(()) => group::ask(call.core, request.group_id, Ask::Sync(ask)).await,
+        Err(code) => Err(code),
+    };
+    let synced = match answered {
         Ok(Answer::Sync(answer)) => answer.map_err(group::of_group),
         Ok(other) => unreachable!("a sync is answered with {other:?}"),
         Err(code) => Err(code),

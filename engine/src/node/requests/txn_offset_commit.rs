@@ -12,6 +12,7 @@ use super::{group, named};
 use crate::base::{CoreId, PartitionKey, ProducerEpoch, ProducerId, TopicId, Verification};
 use crate::group::{Answer, Ask, CommitAsk, CommitOffset, InTransaction, MemberRef};
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::cluster::word::Confirm;
 use crate::node::core::Core;
@@ -30,13 +31,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
+    let refused = permit
+        .transactional_id(Operation::Write, request.transactional_id)
+        .and_then(|()| permit.group(Operation::Read, request.group_id))
+        .err();
     let mut offsets = Vec::new();
     // The verdict on each partition; `None` waits for the coordinator's.
     let mut verdicts: Vec<Option<ErrorCode>> = Vec::new();
     let mut pace = Pace::begin(call.core);
     for topic in &request.topics {
-        let name = name_of(&catalog, topic, version);
+        let name = refused.map_or_else(|| name_of(&catalog, topic, version), Err);
+        let name = name.and_then(|name| permit.topic(Operation::Read, name).map(|()| name));
         for partition in &topic.partitions {
             pace.step().await;
             let index = partition.partition_index;

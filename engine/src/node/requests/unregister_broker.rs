@@ -5,14 +5,20 @@ use std::rc::Rc;
 use wire::unregister_broker::{Request, Response};
 
 use super::call::{Call, Refused};
-use super::errors::{of_control, of_refusal, told};
+use super::errors::{of_control, of_permit, of_refusal, told};
 use crate::base::{CoreId, NodeId};
 use crate::controller::unregister;
 use crate::io::Runtime;
+use crate::metadata::Operation;
 use crate::node::core::Core;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request = call.decode()?;
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        let (error_code, error_message) = told(Err(of_permit(code)));
+        call.answer(&Response { error_code, error_message, ..Response::default() });
+        return Ok(());
+    }
     let node = NodeId(request.broker_id);
     let voting = |core: Rc<Core<R>>| async move { core.voting() };
     let voters = call.core.clone().call(CoreId(0), voting).await;

@@ -8,7 +8,7 @@ use super::call::{Call, Refused};
 use super::errors;
 use super::errors::{Fault, told};
 use crate::io::Runtime;
-use crate::metadata::{Image, MetadataRecord, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
+use crate::metadata::{Image, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 
 /// The kind of update that only raises a level.
 const UPGRADE: i8 = 1;
@@ -17,6 +17,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.feature_updates.iter().map(|_| 1))?;
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        let (error_code, error_message) = told(Err(errors::of_permit(code)));
+        call.answer(&Response { error_code, error_message, ..Response::default() });
+        return Ok(());
+    }
     let outcome = update(&call, &request, version).await;
     let (error_code, error_message) = told(outcome);
     let result = |feature: &str| FeatureResult {

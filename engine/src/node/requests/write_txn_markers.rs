@@ -10,6 +10,7 @@ use super::call::{Call, Pace, Refused};
 use super::named;
 use crate::base::PartitionKey;
 use crate::io::Runtime;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::cluster::word::Marked;
 use crate::shard;
 
@@ -17,7 +18,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
     Refused::above_items(topics.map(|topic| topic.partition_indexes.len()))?;
-    let catalog = call.core.catalog();
+    let (catalog, permit) = (call.core.catalog(), call.permit());
+    let is_admin = permit.sees(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
+    let refused = if is_admin { None } else { permit.cluster(Operation::ClusterAction).err() };
     let mut markers = Vec::with_capacity(request.markers.len());
     let mut pace = Pace::begin(call.core);
     for wanted in &request.markers {
@@ -28,7 +31,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             committed: wanted.transaction_result,
             transaction_version: wanted.transaction_version,
         };
-        let find = |topic: &str, index| named::find(&catalog, topic, index).map(|(key, _)| key);
+        let find = |topic: &str, index| match refused {
+            Some(code) => Err(code),
+            None => named::find(&catalog, topic, index).map(|(key, _)| key),
+        };
         let named = wanted.topics.iter().flat_map(|t| t.partition_indexes.iter().map(|&i| (t.name, i)));
         let mut keys = Vec::new();
         for (topic, index) in named {

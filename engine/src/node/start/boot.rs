@@ -85,6 +85,7 @@ pub async fn boot<D: Disk>(
         cores: setup.cores,
         slots: ConnectionSlots::new(setup.cores),
         read_only: setup.read_only,
+        clients: setup.clients.clone(),
         standing: setup.standing.clone(),
     });
     let hosted: Vec<_> = Catalog::new(image.clone(), &node).hosted(&node).collect();

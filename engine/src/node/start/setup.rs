@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::config::{BrokerSettings, CleanerSettings, Listener};
 use crate::metadata::Endpoint;
+use crate::node::clients::Clients;
 use crate::node::connection::leases::TightCores;
 use crate::node::process::CoreDirect;
 use crate::node::standing::Standing;
@@ -38,6 +39,8 @@ pub struct Setup {
     pub tick: Duration,
     /// What each core may take.
     pub sizes: Sizes,
+    /// What all cores know clients by.
+    pub clients: Arc<Clients>,
     /// Whether the data directory is still there.
     pub standing: Arc<Standing>,
     /// When any core last made records durable.

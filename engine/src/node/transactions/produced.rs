@@ -11,9 +11,11 @@ use super::run::{Refusal, partition_of_transaction};
 use crate::base::{CoreId, Now, PartitionKey, TopicId, Verification};
 use crate::io::Runtime;
 use crate::log::producers::ProducerError;
-use crate::node::catalog::Catalog;
+use crate::metadata::Operation;
+use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::cluster::word::{Confirm, Confirmed};
 use crate::node::core::Core;
+use crate::node::requests::permit::Permit;
 use crate::node::requests::transaction;
 use crate::record::BatchHeader;
 use crate::shard::{AppendError, Appended};
@@ -67,6 +69,7 @@ impl<R: Runtime> Core<R> {
         transactional_id: &str,
         version: i16,
         request: &Request<'_>,
+        permit: &Permit,
     ) -> Admissions {
         let mut by_core: BTreeMap<CoreId, Vec<Wanted>> = BTreeMap::new();
         for topic in &request.topic_data {
@@ -74,7 +77,8 @@ impl<R: Runtime> Core<R> {
                 13.. => catalog.topic_by_id(TopicId(topic.topic_id)),
                 _ => catalog.topic(topic.name),
             };
-            let Some(entry) = entry else { continue };
+            let may = |entry: &&Rc<TopicEntry>| permit.topic(Operation::Write, &entry.topic.name).is_ok();
+            let Some(entry) = entry.filter(may) else { continue };
             for partition in &topic.partition_data {
                 let state = usize::try_from(partition.index).ok().and_then(|i| entry.topic.partitions.get(i));
                 let Some(state) = state.filter(|state| self.node.leads(state)) else { continue };

@@ -100,6 +100,9 @@ served! {
     DescribeLogDirs = 35, 1..=5, flexible 2;
     SaslAuthenticate = 36, 0..=2, flexible 2;
     CreatePartitions = 37, 0..=3, flexible 2;
+    CreateDelegationToken = 38, 1..=3, flexible 2;
+    RenewDelegationToken = 39, 1..=2, flexible 2;
+    ExpireDelegationToken = 40, 1..=2, flexible 2;
     DescribeDelegationToken = 41, 1..=3, flexible 2;
     DeleteGroups = 42, 0..=3, flexible 2;
     ElectLeaders = 43, 0..=2, flexible 2;

@@ -96,7 +96,7 @@ fn again(golden: &Golden) -> Vec<u8> {
 }
 
 /// Keys whose newest version no recorded client sent: the oracle crate alone vouches for them.
-const ORACLE_ALONE: [ApiKey; 35] = [
+const ORACLE_ALONE: [ApiKey; 38] = [
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::AddRaftVoter,
@@ -125,6 +125,9 @@ const ORACLE_ALONE: [ApiKey; 35] = [
     ApiKey::DeleteAcls,
     ApiKey::DescribeAcls,
     ApiKey::DescribeClientQuotas,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
     ApiKey::DescribeDelegationToken,
     ApiKey::DescribeTransactions,
     ApiKey::DescribeUserScramCredentials,

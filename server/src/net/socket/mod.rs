@@ -4,21 +4,26 @@
 //! |---|---|
 //! | `bind` | ports: one bound socket per core and listener |
 //! | `ring` | listeners and connections on the executor's ring |
+//! | `tls` | connections whose bytes are encrypted |
+//! | `either` | a connection of either kind |
 //!
 //! [`Listener`] and [`Socket`] say what the rest of `net` counts on. `server/tests/it/sockets` holds every implementation to
 //! it, each rule a test of its own, so that another ring can take the place of this one. The admin pages are no part of it:
 //! they must answer when a core does not, so they have a thread, and the blocking sockets of `std`.
 
 mod bind;
+mod either;
 mod ring;
+mod tls;
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
 use std::task::{Context, Poll};
 
 pub use bind::{Door, bind, every_interface};
+pub use either::AnySocket;
 pub use ring::{RingListener, RingSocket};
+pub use tls::TlsSocket;
 
 /// Where connections come from, on one core.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
@@ -46,6 +51,9 @@ pub trait Listener: Sized + 'static {
 /// What does not say that it waits never does. One task may wait to receive while another waits to send, no more.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Socket: Sized + 'static {
+    /// A connection on its way to another core.
+    type Moving: std::fmt::Debug + Send + 'static;
+
     /// Connects to a port. What holds for a connection that was accepted holds for this one. Waiting may be given up.
     ///
     /// # Errors
@@ -53,13 +61,13 @@ pub trait Socket: Sized + 'static {
     async fn dial(to: SocketAddr) -> io::Result<Self>;
 
     /// Goes on with a connection of another core, from where that one left off.
-    fn adopt(connection: OwnedFd) -> Self;
+    fn adopt(connection: Self::Moving) -> Self;
 
     /// The connection for another core. This value may be dropped then without ending it.
     ///
     /// # Errors
     /// The kernel's: there may be no descriptor left.
-    fn hand_over(&self) -> io::Result<OwnedFd>;
+    fn hand_over(&self) -> io::Result<Self::Moving>;
 
     /// Takes what is there, as far as it fits; 0 at the end of input, however often it is asked.
     ///

@@ -92,6 +92,8 @@ impl RingSocket {
 }
 
 impl Socket for RingSocket {
+    type Moving = OwnedFd;
+
     async fn dial(to: SocketAddr) -> io::Result<RingSocket> {
         let socket = socket2::Socket::new(Domain::for_address(to), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;

@@ -119,6 +119,12 @@ macro_rules! for_each_message {
         $run!(wire::describe_acls::Response, kafka_protocol::messages::DescribeAclsResponse $(, $extra)*);
         $run!(wire::describe_client_quotas::Request, kafka_protocol::messages::DescribeClientQuotasRequest $(, $extra)*);
         $run!(wire::describe_client_quotas::Response, kafka_protocol::messages::DescribeClientQuotasResponse $(, $extra)*);
+        $run!(wire::create_delegation_token::Request, kafka_protocol::messages::CreateDelegationTokenRequest $(, $extra)*);
+        $run!(wire::create_delegation_token::Response, kafka_protocol::messages::CreateDelegationTokenResponse $(, $extra)*);
+        $run!(wire::renew_delegation_token::Request, kafka_protocol::messages::RenewDelegationTokenRequest $(, $extra)*);
+        $run!(wire::renew_delegation_token::Response, kafka_protocol::messages::RenewDelegationTokenResponse $(, $extra)*);
+        $run!(wire::expire_delegation_token::Request, kafka_protocol::messages::ExpireDelegationTokenRequest $(, $extra)*);
+        $run!(wire::expire_delegation_token::Response, kafka_protocol::messages::ExpireDelegationTokenResponse $(, $extra)*);
         $run!(wire::describe_delegation_token::Request, kafka_protocol::messages::DescribeDelegationTokenRequest $(, $extra)*);
         $run!(wire::describe_delegation_token::Response, kafka_protocol::messages::DescribeDelegationTokenResponse $(, $extra)*);
         $run!(wire::describe_transactions::Request, kafka_protocol::messages::DescribeTransactionsRequest $(, $extra)*);

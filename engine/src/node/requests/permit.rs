@@ -1,0 +1,120 @@
+//! The one door between a request and what it names: whoever handles one asks here whether its client may do that.
+//!
+//! What a client may not see is not told, whether it exists or not: so the door comes before the look.
+
+use std::rc::Rc;
+
+use wire::ErrorCode;
+
+use super::call::Session;
+use crate::base::Instant;
+use crate::io::Runtime;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
+use crate::node::core::Core;
+use crate::node::turns::seldom::Seldom;
+use crate::security::{Authorizer, Who};
+
+/// What one client may do.
+#[derive(Clone)]
+pub(crate) struct Permit {
+    /// `None`: everything.
+    rules: Option<Rules>,
+    who: Rc<Who>,
+}
+
+#[derive(Clone)]
+struct Rules {
+    authorizer: Rc<Authorizer>,
+    refusals: Rc<Seldom>,
+    now: Instant,
+}
+
+impl Permit {
+    pub(crate) fn of<R: Runtime>(core: &Core<R>, session: &Session<R>) -> Permit {
+        let rules = core.catalog().authorizer().map(|authorizer| Rules {
+            authorizer: authorizer.clone(),
+            refusals: core.refusals.clone(),
+            now: core.monotonic(),
+        });
+        Permit { rules, who: session.who.clone() }
+    }
+
+    /// Writes down who changed what, for whoever asks later.
+    pub(crate) fn did<'a>(&self, what: &'static str, names: impl Iterator<Item = &'a str>) {
+        const TOLD_MAX: usize = 10;
+        let mut names: Vec<&str> = names.take(TOLD_MAX + 1).collect();
+        if names.is_empty() {
+            return;
+        }
+        if names.len() > TOLD_MAX {
+            names[TOLD_MAX] = "…";
+        }
+        let Who { principal, address, .. } = &*self.who;
+        tracing::info!(target: "audit", %principal, %address, names = names.join(", "), "{what}");
+    }
+
+    /// Whether anything is forbidden to anybody.
+    pub(crate) fn is_free(&self) -> bool {
+        self.rules.is_none()
+    }
+
+    /// Whether it may, without a word about it: for lists that leave out what it may not see.
+    pub(crate) fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        self.rules.as_ref().is_none_or(|rules| rules.authorizer.allows(&self.who, operation, resource, name))
+    }
+
+    fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        if self.sees(operation, resource, name) {
+            return true;
+        }
+        if self.rules.as_ref().is_some_and(|rules| rules.refusals.may(rules.now)) {
+            let Who { principal, address, .. } = &*self.who;
+            tracing::info!(target: "audit", %principal, %address, ?operation, ?resource, name, "refused");
+        }
+        false
+    }
+
+    fn or(allowed: bool, code: ErrorCode) -> Result<(), ErrorCode> {
+        if allowed { Ok(()) } else { Err(code) }
+    }
+
+    pub(crate) fn topic(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
+        Permit::or(self.may(operation, ResourceType::Topic, name), ErrorCode::TopicAuthorizationFailed)
+    }
+
+    pub(crate) fn group(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+        Permit::or(self.may(operation, ResourceType::Group, id), ErrorCode::GroupAuthorizationFailed)
+    }
+
+    pub(crate) fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+        let allowed = self.may(operation, ResourceType::TransactionalId, id);
+        Permit::or(allowed, ErrorCode::TransactionalIdAuthorizationFailed)
+    }
+
+    pub(crate) fn cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
+        let allowed = self.may(operation, ResourceType::Cluster, CLUSTER_NAME);
+        Permit::or(allowed, ErrorCode::ClusterAuthorizationFailed)
+    }
+
+    /// Whether it may have a producer id: who may write to any topic may (KIP-679).
+    pub(crate) fn idempotent_write(&self) -> Result<(), ErrorCode> {
+        let is_writer =
+            |rules: &Rules| rules.authorizer.allows_any(&self.who, Operation::Write, ResourceType::Topic);
+        match self.rules.as_ref().is_none_or(is_writer) {
+            true => Ok(()),
+            false => self.cluster(Operation::IdempotentWrite),
+        }
+    }
+
+    /// Those of these operations (a bit for each) that it may do.
+    pub(crate) fn operations(&self, all: i32, resource: ResourceType, name: &str) -> i32 {
+        if self.is_free() {
+            return all;
+        }
+        let bit = |operation: Operation| 1 << operation as i32;
+        let may = Operation::ALL
+            .iter()
+            .filter(|&&operation| all & bit(operation) != 0 && self.sees(operation, resource, name));
+        may.fold(0, |bits, &operation| bits | bit(operation))
+    }
+}

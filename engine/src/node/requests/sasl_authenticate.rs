@@ -1,0 +1,157 @@
+//! SaslAuthenticate (36): a client says who it is. One that is not is answered late, and hung up on.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::time::Duration;
+
+use auth::scram::{Credential, Hash};
+use auth::token::{Claims, KeySet, TokenError};
+use uuid::Uuid;
+use wire::ErrorCode;
+use wire::sasl_authenticate::{Request, Response};
+
+use super::call::{Call, Refused, Session};
+use crate::config::ListenerSecurity;
+use crate::io::Runtime;
+use crate::metadata::{CredentialKey, Image};
+use crate::node::connection::outbox::Outbox;
+use crate::node::connection::piece::Piece;
+use crate::node::connection::reply::Reply;
+use crate::node::core::Core;
+use crate::security::{Book, LoginError, Said};
+
+/// What logins through one listener are checked against.
+struct Ledger<'a> {
+    image: &'a Image,
+    security: &'a ListenerSecurity,
+    keys: &'a KeySet,
+    secret: Uuid,
+    now_ms: i64,
+}
+
+impl Book for Ledger<'_> {
+    fn is_password(&self, user: &str, password: &str) -> bool {
+        // Whoever does not exist is compared too, and takes as long.
+        let known = self.security.passwords.get(user);
+        let held = known.map_or("", |held| &held.0);
+        let same = auth::is_same_secret(held.as_bytes(), password.as_bytes());
+        known.is_some() && same
+    }
+
+    fn credential(&self, hash: Hash, user: &str, is_token: bool) -> Credential {
+        let key = CredentialKey { user: user.to_owned(), hash };
+        let known = self.image.credentials().get(&key).filter(|_| !is_token).cloned();
+        known.unwrap_or_else(|| Credential::of_nobody(hash, self.secret.as_bytes(), user))
+    }
+
+    fn token(&self, token: &str) -> Result<Claims, TokenError> {
+        let tokens = self.security.tokens.as_ref().ok_or(TokenError::UnknownKey)?;
+        auth::token::verify(token, self.keys, &tokens.rules, self.now_ms)
+    }
+
+    fn owner(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+    let request: Request<'_> = call.decode()?;
+    if call.session.login.as_ref().is_none_or(|login| !login.is_under_way()) {
+        let error_message =
+            Some(Cow::Borrowed("SaslAuthenticate request received after successful authentication"));
+        call.answer(&Response {
+            error_code: ErrorCode::IllegalSaslState,
+            error_message,
+            ..Response::default()
+        });
+        return Ok(());
+    }
+    match hear(call.core, call.session, request.auth_bytes) {
+        Ok((said, lifetime)) => {
+            call.answer(&Response {
+                auth_bytes: Cow::Owned(said.answer),
+                session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
+                ..Response::default()
+            });
+            Ok(())
+        }
+        Err(error) => {
+            note(&call, &error).await;
+            call.answer(&Response {
+                error_code: ErrorCode::SaslAuthenticationFailed,
+                error_message: Some(Cow::Owned(error.to_string())),
+                ..Response::default()
+            });
+            Err(Refused::Login)
+        }
+    }
+}
+
+/// The mechanism's own words, as clients of old send them: each behind its length, and without a request around it.
+pub(crate) async fn serve_raw<R: Runtime>(
+    core: &Rc<Core<R>>,
+    session: &mut Session<R>,
+    words: &[u8],
+    out: &Outbox<Piece<R>>,
+) -> Result<(), Refused> {
+    match hear(core, session, words) {
+        Ok((said, _)) => {
+            let mut writer = out.buffers().writer();
+            let frame = writer.begin_frame();
+            writer.raw(&said.answer);
+            writer.end_frame(frame);
+            out.reply(Reply::new(writer));
+            Ok(())
+        }
+        Err(error) => {
+            refused(core, session, &error).await;
+            Err(Refused::Login)
+        }
+    }
+}
+
+/// Takes what the client says: the answer, and for how long its login holds; zero is as long as its connection.
+fn hear<R: Runtime>(
+    core: &Rc<Core<R>>,
+    session: &mut Session<R>,
+    words: &[u8],
+) -> Result<(Said, Duration), LoginError> {
+    let node = &core.node;
+    let (catalog, now) = (core.catalog(), core.now());
+    let security = &node.settings.security.listeners[session.listener];
+    let keys = node.clients.keys(session.listener);
+    let ledger = Ledger {
+        image: catalog.image(),
+        security,
+        keys: &keys,
+        secret: node.clients.secret,
+        now_ms: now.wall.0,
+    };
+    let nonce = core.runtime.random_id().simple().to_string();
+    let login = session.login.as_mut().ok_or(LoginError::NoMechanism)?;
+    let said = login.hear(words, &ledger, &nonce)?;
+    let Some(done) = &said.done else { return Ok((said, Duration::ZERO)) };
+    let of_token =
+        done.expires_ms.map(|at| Duration::from_millis(at.saturating_sub(now.wall.0).max(1) as u64));
+    let lifetime = [security.reauthenticate, of_token].into_iter().flatten().min();
+    let mut who = done.who(session.peer.ip());
+    who.until = lifetime.map(|lifetime| core.monotonic().after(lifetime));
+    tracing::debug!(target: "audit", principal = %who.principal, address = %who.address, "logged in");
+    session.who = Rc::new(who);
+    session.limits = None;
+    core.counters.logins.add(1);
+    Ok((said, lifetime.unwrap_or_default()))
+}
+
+/// Takes note of a login that failed, and lets time pass: who guesses passwords has few tries.
+pub(super) async fn note<R: Runtime>(call: &Call<'_, R>, error: &LoginError) {
+    refused(call.core, call.session, error).await;
+}
+
+async fn refused<R: Runtime>(core: &Rc<Core<R>>, session: &Session<R>, error: &LoginError) {
+    core.counters.logins_refused.add(1);
+    if core.refusals.may(core.monotonic()) {
+        tracing::warn!(target: "audit", address = %session.peer.ip(), %error, "a login failed");
+    }
+    core.runtime.sleep(core.node.settings.security.refusal_delay).await;
+}

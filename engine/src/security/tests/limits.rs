@@ -1,0 +1,91 @@
+use core::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use crate::base::Instant;
+use crate::metadata::{Amount, QuotaEntity, Quotas, Quoted};
+use crate::security::{Meters, Quota, check_amount};
+
+const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+fn at(ms: u64) -> Instant {
+    Instant(1_000_000_000_000).after(Duration::from_millis(ms))
+}
+
+fn name(name: &str) -> Option<Quoted> {
+    Some(Quoted::Name(name.to_owned()))
+}
+
+fn quotas(set: &[(Option<Quoted>, Option<Quoted>, f64)]) -> Quotas {
+    let one = |(user, client_id, rate): &(Option<Quoted>, Option<Quoted>, f64)| {
+        let entity = QuotaEntity { user: user.clone(), client_id: client_id.clone(), ip: None };
+        (entity, [(Quota::Produce.name().to_owned(), Amount::new(*rate))].into())
+    };
+    set.iter().map(one).collect()
+}
+
+#[test]
+fn who_takes_too_much_rests_until_it_is_even() {
+    let meters = Meters::default();
+    let limits = meters.limits(&quotas(&[(name("alice"), None, 1000.0)]), "alice", "any", HERE);
+    let take = |ms, amount| limits.take(Quota::Produce, at(ms), amount).as_millis();
+    assert_eq!(take(0, 1000.0), 0, "a second's worth at once");
+    assert_eq!(take(0, 500.0), 500);
+    assert_eq!(take(500, 0.0), 0, "it has rested");
+    assert_eq!(take(10_000, 1000.0), 0, "nothing is saved up beyond a second");
+    assert_eq!(take(10_000, 1000.0), 1000);
+    assert_eq!(take(10_000, 1e300), 10_000, "no rest is endless");
+    assert_eq!(limits.take(Quota::Fetch, at(0), 1e9), Duration::ZERO, "of another kind");
+}
+
+#[test]
+fn all_of_its_connections_share_a_limit_and_the_most_exact_one_counts() {
+    let default = || Some(Quoted::Default);
+    let quotas = quotas(&[
+        (name("alice"), name("app"), 1.0),
+        (name("alice"), None, 2.0),
+        (default(), None, 3.0),
+        (None, name("app"), 4.0),
+    ]);
+    let meters = Meters::default();
+    let rest = |user: &str, client: &str| {
+        let limits = meters.limits(&quotas, user, client, HERE);
+        limits.take(Quota::Produce, at(0), 6.0).as_millis()
+    };
+    assert_eq!(rest("alice", "app"), 5000);
+    assert_eq!(rest("alice", "x"), 2000);
+    assert_eq!(rest("alice", "y"), 5000, "it shares with x");
+    assert_eq!(rest("bob", "app"), 1000);
+    assert_eq!(rest("carol", "app"), 1000, "by default each has his own");
+}
+
+#[test]
+fn limits_are_checked_when_they_are_set() {
+    let (user, ip) = (
+        QuotaEntity { user: name("a"), ..QuotaEntity::default() },
+        QuotaEntity { ip: name("::1"), ..QuotaEntity::default() },
+    );
+    assert_eq!(check_amount(&user, "request_percentage", 12.5), Ok(()));
+    assert_eq!(check_amount(&ip, "connection_creation_rate", 5.0), Ok(()));
+    for (entity, name, amount) in [
+        (&user, "connection_creation_rate", 5.0),
+        (&ip, "producer_byte_rate", 5.0),
+        (&user, "producer_byte_rate", 0.0),
+        (&user, "producer_byte_rate", 0.5),
+        (&user, "producer_byte_rate", f64::NAN),
+        (&user, "unknown", 1.0),
+    ] {
+        assert!(check_amount(entity, name, amount).is_err(), "{name} {amount}");
+    }
+}
+
+#[test]
+fn an_address_opens_so_many_connections_a_second() {
+    let entity = QuotaEntity { ip: Some(Quoted::Default), ..QuotaEntity::default() };
+    let amounts = [(Quota::Connections.name().to_owned(), Amount::new(2.0))];
+    let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());
+    let open = |ms, ip: IpAddr| {
+        meters.limits(&quotas, "a", "b", ip).take(Quota::Connections, at(ms), 1.0).as_millis()
+    };
+    assert_eq!([open(0, HERE), open(0, HERE), open(0, HERE)], [0, 0, 500]);
+    assert_eq!(open(0, [10, 0, 0, 1].into()), 0, "another one has its own");
+}

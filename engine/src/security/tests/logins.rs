@@ -1,0 +1,105 @@
+use auth::sasl::{self, Mechanism, Secret};
+use auth::scram::{Credential, Hash};
+use auth::token::{Claims, TokenError};
+
+use crate::security::{Book, Done, Login, LoginError};
+
+/// alice's password is "secret", and "good" is a token of bob's.
+struct Friends;
+
+impl Book for Friends {
+    fn is_password(&self, user: &str, password: &str) -> bool {
+        (user, password) == ("alice", "secret")
+    }
+
+    fn credential(&self, hash: Hash, user: &str, is_token: bool) -> Credential {
+        match (user, is_token) {
+            ("alice", false) | ("token-7", true) => {
+                Credential::of_password(hash, "secret", b"salt".to_vec(), 4096)
+            }
+            _ => Credential::of_nobody(hash, b"?", user),
+        }
+    }
+
+    fn token(&self, token: &str) -> Result<Claims, TokenError> {
+        match token {
+            "good" => Ok(Claims { subject: "bob".to_owned(), expires_ms: 77 }),
+            _ => Err(TokenError::Expired),
+        }
+    }
+
+    fn owner(&self, token_id: &str) -> Option<String> {
+        (token_id == "token-7").then(|| "carol".to_owned())
+    }
+}
+
+fn password(user: &str, password: &str, is_token: bool) -> Secret {
+    Secret::Password { user: user.to_owned(), password: password.to_owned(), is_token }
+}
+
+/// Lets a client of ours speak until one of both has said all.
+fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<Done, LoginError> {
+    login.choose(mechanism, false)?;
+    assert!(login.is_under_way());
+    let (mut client, mut message) = sasl::Login::begin(mechanism, secret, "client".to_owned()).unwrap();
+    loop {
+        let said = login.hear(&message, &Friends, "broker")?;
+        match client.next(&said.answer).expect("the broker is the right one") {
+            Some(next) => message = next,
+            None => return Ok(said.done.expect("the client has said all")),
+        }
+    }
+}
+
+#[test]
+fn every_mechanism_says_who_it_is() {
+    for mechanism in [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)] {
+        let done = log_in(&mut Login::default(), mechanism, &password("alice", "secret", false)).unwrap();
+        assert_eq!((done.user.as_str(), done.by_token), ("alice", false));
+        for wrong in [("alice", "guess"), ("mallory", "secret"), ("", "")] {
+            let refused = log_in(&mut Login::default(), mechanism, &password(wrong.0, wrong.1, false));
+            let said = refused.unwrap_err().to_string();
+            assert!(said.starts_with("Authentication failed") && !said.contains("mallory"), "{said}");
+        }
+    }
+    let bob =
+        log_in(&mut Login::default(), Mechanism::OAuthBearer, &Secret::Token("good".to_owned())).unwrap();
+    assert_eq!((bob.user.as_str(), bob.expires_ms), ("bob", Some(77)));
+    let refused = log_in(&mut Login::default(), Mechanism::OAuthBearer, &Secret::Token("bad".to_owned()));
+    assert!(matches!(refused, Err(LoginError::Token(_))));
+}
+
+#[test]
+fn a_delegation_token_stands_for_its_owner() {
+    let scram = Mechanism::Scram(Hash::Sha256);
+    let done = log_in(&mut Login::default(), scram, &password("token-7", "secret", true)).unwrap();
+    assert_eq!((done.user.as_str(), done.by_token), ("carol", true));
+    assert!(log_in(&mut Login::default(), scram, &password("token-7", "secret", false)).is_err());
+}
+
+#[test]
+fn who_is_logged_in_may_do_so_again_as_the_same() {
+    let mut login = Login::default();
+    let alice = password("alice", "secret", false);
+    log_in(&mut login, Mechanism::Plain, &alice).unwrap();
+    log_in(&mut login, Mechanism::Plain, &alice).unwrap();
+    assert!(matches!(
+        log_in(&mut login, Mechanism::Scram(Hash::Sha256), &alice),
+        Err(LoginError::OtherMechanism { .. })
+    ));
+    let mut login = Login::again(Mechanism::Plain, "carol");
+    assert!(matches!(log_in(&mut login, Mechanism::Plain, &alice), Err(LoginError::OtherUser { .. })));
+}
+
+#[test]
+fn words_out_of_turn_are_refused() {
+    assert_eq!(Login::default().hear(b"\0alice\0secret", &Friends, "n"), Err(LoginError::NoMechanism));
+    for wrong in
+        [&b""[..], b"alice", b"\0alice", b"\0alice\0secret\0more", b"bob\0alice\0secret", b"\xff\0a\0b"]
+    {
+        let mut login = Login::default();
+        login.choose(Mechanism::Plain, true).unwrap();
+        assert!(login.is_raw());
+        assert!(login.hear(wrong, &Friends, "n").is_err());
+    }
+}

@@ -1,0 +1,33 @@
+//! RenewDelegationToken (39): a token holds for longer (KIP-48).
+
+use crate::{ApiKey, ErrorCode, Message};
+
+message! {
+    /// The request.
+    pub struct Request<'a> {
+        /// The token's secret.
+        1.. => hmac: &'a [u8];
+        /// For how long from now on, in ms; negative is the broker's default.
+        1.. => renew_period_ms: i64;
+    }
+}
+
+impl<'a> Message<'a> for Request<'a> {
+    const KEY: ApiKey = ApiKey::RenewDelegationToken;
+}
+
+message! {
+    /// The answer.
+    pub struct Response {
+        /// Zero, or what went wrong.
+        1.. => error_code: ErrorCode;
+        /// When the token ends now, in ms since 1970.
+        1.. => expiry_timestamp_ms: i64;
+        /// How long the client is throttled, in ms.
+        1.. => throttle_time_ms: i32;
+    }
+}
+
+impl Message<'_> for Response {
+    const KEY: ApiKey = ApiKey::RenewDelegationToken;
+}
