@@ -31,6 +31,8 @@ def cells(*arguments):
 # What runs longest comes first, so that it does not run alone in the end.
 CHECKS = {
     "matrix": cells(),
+    "copier": ["applications.py", "{binary}", "{scratch}", "{built}", "copier", "copier-three-brokers", "copier-features"],
+    "streams-once": ["applications.py", "{binary}", "{scratch}", "{built}", "streams", "streams-three-brokers"],
     "chaos": ["chaos/chaos.py", "{binary}", "{scratch}", "{built}"],
     "java": cells("--client", "java-newest"),
     "streams": cells("--client", "kafka-tools", "--scenario", "streams", "--scenario", "streams-changelog"),
@@ -44,6 +46,8 @@ CHECKS = {
     "admin": ["admin.py", "{binary}", "{scratch}"],
     "crash": ["crash.py", "{binary}", "{scratch}"],
     "transactions": ["transactions.py", "{binary}", "{scratch}", "{built}"],
+    "features": ["features.py", "{binary}", "{scratch}", "{built}"],
+    "racks": ["racks.py", "{binary}", "{scratch}"],
     "connect": ["connect/connect.py", "{binary}", "{scratch}", "{built}"],
     "hostile": ["hostile.py", "{binary}", "{scratch}"],
     "rules": ["chaos/check_rules.py"],

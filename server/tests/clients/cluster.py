@@ -50,11 +50,11 @@ class Cluster:
         return done.returncode == 0 and len(json.loads(done.stdout)["brokers"]) == COUNT
 
     def coordinator_of(self, transactional_id):
-        """The broker that coordinates an id, or none that says so."""
+        """The broker that coordinates an id that begins so (Kafka Streams adds to its name), or none that says so."""
         listed = [self.binary, "txn", "list", "--brokers", self.address, "--format", "json"]
         done = subprocess.run(listed, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         found = json.loads(done.stdout)["transactions"] if done.returncode == 0 else []
-        return next((one["coordinator"] for one in found if one["transactional_id"] == transactional_id), None)
+        return next((one["coordinator"] for one in found if one["transactional_id"].startswith(transactional_id)), None)
 
     def kill(self, *nodes):
         """SIGKILL for these, or for all."""

@@ -15,15 +15,11 @@ import threading
 import time
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
 
 import verdict
-from broker import Broker
-from cluster import Cluster
+from copying import PARTITIONS, RECORDS, Alone, Reader, Three, create, fill, judge
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PARTITIONS = 3
-RECORDS = 30_000
 # Records that one transaction copies.
 BATCH = 200
 # One in so many is aborted on purpose.
@@ -32,18 +28,6 @@ ABORTS = 5
 # to the group's coordinator by a connection that it has given up: they wait for ever, whatever the broker.
 KEEP_BROKERS = {"metadata.recovery.strategy": "none"}
 PATIENCE = 240
-
-
-def fill(place, topics):
-    admin = AdminClient({"bootstrap.servers": place.address})
-    for made in admin.create_topics([NewTopic(topic, PARTITIONS, place.replicas) for topic in topics]).values():
-        made.result(30)
-    producer = Producer({"bootstrap.servers": place.address, "enable.idempotence": True})
-    for i in range(RECORDS):
-        producer.produce(topics[0], str(i), partition=i % PARTITIONS)
-        producer.poll(0)
-    if producer.flush(60):
-        raise AssertionError("the input was not written")
 
 
 def go_back(consumer, places):
@@ -116,93 +100,11 @@ def copy_in_java(address, source, target, built, seed):
     return done.stdout.strip().splitlines()[-1]
 
 
-class Reader(threading.Thread):
-    """Reads what is committed from the beginning, until all is there or nothing comes for a while after `finish`."""
-
-    QUIET_SECONDS = 5
-
-    def __init__(self, name, address, target):
-        super().__init__(daemon=True)
-        self.name, self.address, self.target = name, address, target
-        self.found, self.finishing = {p: [] for p in range(PARTITIONS)}, threading.Event()
-        self.start()
-
-    def run(self):
-        consumer = Consumer(
-            {
-                "bootstrap.servers": self.address,
-                "group.id": self.name,
-                "enable.auto.commit": False,
-                "auto.offset.reset": "earliest",
-                "isolation.level": "read_committed",
-                "log_level": 0,
-            }
-        )
-        consumer.assign([TopicPartition(self.target, p, 0) for p in range(PARTITIONS)])
-        quiet_since = time.monotonic()
-        while not self.finishing.is_set() or time.monotonic() - quiet_since < self.QUIET_SECONDS:
-            for message in consumer.consume(1000, timeout=0.5):
-                if message.error() is None:
-                    self.found[message.partition()].append((message.offset(), int(message.value())))
-                    quiet_since = time.monotonic()
-            if not self.finishing.is_set():
-                quiet_since = time.monotonic()
-        consumer.close()
-
-    def finish(self):
-        """What is wrong with what was read, a sentence for each partition."""
-        self.finishing.set()
-        self.join()
-        for partition, found in self.found.items():
-            got, expected = [value for _, value in found], list(range(partition, RECORDS, PARTITIONS))
-            if got != expected:
-                wrong = next((i for i, (a, b) in enumerate(zip(got, expected)) if a != b), min(len(got), len(expected)))
-                yield (
-                    f"the {self.name} reader has {len(got)} records of {len(expected)} in partition {partition}; from {wrong} on "
-                    f"(offset, value) {found[wrong : wrong + 3]} and not {expected[wrong : wrong + 3]}"
-                )
-
-
-class Alone:
-    """One broker."""
-
-    def __init__(self, binary, data):
-        self.broker = Broker(binary, data)
-        self.replicas = 1
-
-    def __getattr__(self, name):
-        return getattr(self.broker, name)
-
-    def strike(self, dice, transactional_id, target):
-        self.broker.kill()
-        return "the broker"
-
-
-class Three(Cluster):
-    """Three, of whom those are killed that matter most."""
-
-    replicas = 3
-
-    def strike(self, dice, transactional_id, target):
-        admin = AdminClient({"bootstrap.servers": self.address, "log_level": 0})
-        places = admin.list_topics(target, timeout=30).topics[target].partitions
-        leader = places[dice.randrange(PARTITIONS)].leader
-        coordinator = self.coordinator_of(transactional_id)
-        victims = {
-            "the coordinator": {coordinator},
-            "a leader": {leader},
-            "the coordinator and a leader": {coordinator, leader},
-            "all": set(self.brokers),
-        }
-        who = dice.choice(list(victims))
-        self.kill(*(node for node in victims[who] if node in self.brokers))
-        return who
-
-
 def run(place, data, name, work, dice, kills):
     place.start()
     source, target = f"{name}-in", f"{name}-out"
-    fill(place, [source, target])
+    create(place, [source, target])
+    fill(place, source, range(RECORDS))
     along = Reader("first", place.address, target)
     told, ended = [], threading.Event()
 
@@ -226,8 +128,7 @@ def run(place, data, name, work, dice, kills):
         thread.join()
         if isinstance(told[0], Exception):
             raise told[0]
-        if wrong := [*along.finish(), *Reader("last", place.address, target).finish()]:
-            raise AssertionError("; ".join(wrong))
+        judge(along)
         place.stop()
         print(f"     {name}: {told[0]}; killed: {', '.join(struck) or 'nobody'}", flush=True)
     finally:
