@@ -46,6 +46,9 @@ def decoded(data, jars, topic):
     for line in done.stdout.splitlines():
         if not line.startswith("| offset:"):
             continue
+        if marker := re.search(r" endTxnMarker: (COMMIT|ABORT) coordinatorEpoch: \d+", line):
+            kinds[f"{marker.group(1).lower()} marker"] += 1
+            continue
         key = re.search(r' key: \{"type":"(\d+)","data":\{', line)
         if key is None or key.group(1) not in KINDS or UNREAD.search(line):
             return f"not decoded: {line[:300]}"

@@ -27,6 +27,7 @@ import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.apache.kafka.common.header.Header;
@@ -386,6 +387,51 @@ final class Matrix {
         }
     }
 
+    private static void begin(KafkaProducer<byte[], byte[]> writer, String topic, int start) throws Exception {
+        writer.beginTransaction();
+        for (int i = start; i < start + 10; i++) {
+            writer.send(number(topic, i % 2, i)).get();
+        }
+    }
+
+    private static void visible(String topic, String level, List<Integer> wanted) {
+        try (KafkaConsumer<byte[], byte[]> reader = reading(topic, Map.of(0, 0L, 1, 0L), "isolation.level", level)) {
+            List<Integer> got = numbers(taken(reader, wanted.size(), 30));
+            Collections.sort(got);
+            Cell.same(level, got, wanted);
+        }
+    }
+
+    private static void transactions() throws Exception {
+        String topic = create("transactions", 2);
+        TopicPartition partition = new TopicPartition(topic, 0);
+        try (KafkaProducer<byte[], byte[]> first = producer("transactional.id", topic);
+                KafkaProducer<byte[], byte[]> second = producer("transactional.id", topic)) {
+            first.initTransactions();
+            begin(first, topic, 0);
+            first.sendOffsetsToTransaction(Map.of(partition, new OffsetAndMetadata(1)), Release.group(topic));
+            first.commitTransaction();
+            begin(first, topic, 10);
+            first.sendOffsetsToTransaction(Map.of(partition, new OffsetAndMetadata(2)), Release.group(topic));
+            first.abortTransaction();
+            begin(first, topic, 20);
+            second.initTransactions();
+            begin(second, topic, 30);
+            try {
+                first.commitTransaction();
+                throw new AssertionError("a fenced producer committed");
+            } catch (ProducerFencedException expected) {
+                second.commitTransaction();
+            }
+        }
+        OffsetAndMetadata reached = admin.listConsumerGroupOffsets(topic).partitionsToOffsetAndMetadata().get().get(partition);
+        Cell.same("the group's offset", reached.offset(), 1L);
+        List<Integer> committed = Cell.numbers(0, 10);
+        committed.addAll(Cell.numbers(30, 40));
+        visible(topic, "read_committed", committed);
+        visible(topic, "read_uncommitted", Cell.numbers(0, 40));
+    }
+
     private static void restart() throws Exception {
         String topic = create("restart", 1);
         numbered(topic, 1, 100);
@@ -425,6 +471,7 @@ final class Matrix {
         scenarios.put("partitions", Cell.plain(Matrix::partitions));
         scenarios.put("delete-records", Cell.plain(Matrix::deleteRecords));
         scenarios.put("shapes", Cell.plain(Matrix::shapes));
+        scenarios.put("transactions", Cell.plain(Matrix::transactions));
         scenarios.put("restart", Cell.plain(Matrix::restart));
         Cell.main("kafka-clients", Release.version(), scenarios, arguments);
     }

@@ -253,6 +253,45 @@ def shapes():
     return "of the 900 KiB record only the size is looked at"
 
 
+def transactions():
+    """A run of kcat is one transaction: the end of its input commits, a signal aborts."""
+    topic = cell.topic("transactions")
+    identity = ("-m", "30", "-X", f"transactional.id={topic}")
+
+    def ten(start):
+        # kcat reads its input in whole KiB: shorter lines would wait for the next ones.
+        return [b"%1023d" % i for i in range(start, start + 10)]
+
+    def visible(level):
+        return [int(line) for line in read(topic, 0, "-X", f"isolation.level={level}")]
+
+    def begin(start):
+        command = ["kcat", "-b", cell.ADDRESS, "-P", "-t", topic, "-p", "0", *identity]
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+        process.stdin.write(b"".join(line + b"\n" for line in ten(start)))
+        process.stdin.flush()
+        cell.waited(30, "the open transaction's records", lambda: start + 9 in visible("read_uncommitted"))
+        return process
+
+    def ends_with(process, words):
+        said = process.communicate(timeout=60)[1].decode()
+        if words not in said:
+            raise cell.Failed(f"kcat did not say `{words}`: {said[-200:]}")
+
+    written(topic, 0, ten(0), *identity)
+    aborted = begin(10)
+    aborted.terminate()
+    ends_with(aborted, "Aborting transaction")
+    fenced = begin(20)
+    written(topic, 0, ten(30), *identity)
+    ends_with(fenced, "fenced")
+    # A commit is answered before its markers are written.
+    cell.waited(30, "the last commit", lambda: 39 in visible("read_committed"))
+    for level, wanted in cell.VISIBLE.items():
+        cell.same(level, visible(level), wanted)
+    return "one partition; kcat puts no offsets into a transaction"
+
+
 def restart():
     topic = cell.topic("restart")
     written(topic, 0, [b"%d" % i for i in range(100)])
@@ -295,6 +334,7 @@ cell.main(
         "partitions": none,
         "delete-records": none,
         "shapes": shapes,
+        "transactions": transactions,
         "restart": restart,
     },
 )

@@ -23,6 +23,9 @@ export const key = i => Buffer.from(`k-${i}`)
 export const value = i => Buffer.from(`v-${i} `.repeat(20))
 export const numbers = n => Array.from({ length: n }, (_, i) => i)
 export const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
+// What counts of the four transactions: the second is aborted, the third is fenced.
+export const committed = numbers(40).filter(i => i < 10 || i >= 30)
+export const sorted = messages => messages.map(message => Number(message.value)).sort((a, b) => a - b)
 
 export function same (what, got, want) {
   if (!isDeepStrictEqual(got, want)) throw new Error(`${what}: ${short(got)} instead of ${short(want)}`)

@@ -35,8 +35,8 @@ async function create (name, partitions, configEntries = []) {
 
 const partitionsOf = async topic => (await admin.fetchTopicMetadata({ topics: [topic] })).topics[0].partitions
 
-async function producer () {
-  const made = kafka.producer({ idempotent: true, createPartitioner: Partitioners.DefaultPartitioner })
+async function producer (options) {
+  const made = kafka.producer({ idempotent: true, createPartitioner: Partitioners.DefaultPartitioner, ...options })
   await made.connect()
   return made
 }
@@ -65,9 +65,9 @@ async function member (groupId, topic, take, options = {}) {
 }
 
 let readers = 0
-async function taken (topic, count, from) {
+async function taken (topic, count, from, options) {
   const messages = []
-  const consumer = await member(`${topic}-reader-${readers++}`, topic, (message, partition) => messages.push({ ...message, partition }))
+  const consumer = await member(`${topic}-reader-${readers++}`, topic, (message, partition) => messages.push({ ...message, partition }), options)
   if (from) consumer.seek({ topic, partition: 0, offset: from })
   try {
     await cell.waited(30, `${count} records`, () => messages.length >= count)
@@ -191,6 +191,33 @@ async function shapes () {
   cell.same('headers', told, headers)
 }
 
+async function transactions () {
+  const topic = await create('transactions', 2)
+  const begin = async (writer, start) => {
+    const transaction = await writer.transaction()
+    await transaction.send({ topic, messages: cell.numbers(10).map(i => number(start + i, i % 2)) })
+    return transaction
+  }
+  const first = await producer({ transactionalId: topic })
+  for (const [start, offset, end] of [[0, '1', 'commit'], [10, '2', 'abort']]) {
+    const transaction = await begin(first, start)
+    await transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset }] }] })
+    await transaction[end]()
+  }
+  const fenced = await begin(first, 20)
+  const second = await producer({ transactionalId: topic })
+  const last = await begin(second, 30)
+  // Its version of EndTxn is older than PRODUCER_FENCED.
+  cell.same('the fenced commit', await fenced.commit().then(() => 'done', error => error.type), 'INVALID_PRODUCER_EPOCH')
+  await last.commit()
+  await first.disconnect()
+  await second.disconnect()
+  const [found] = await admin.fetchOffsets({ groupId: topic, topics: [topic] })
+  cell.same("the group's offset", found.partitions.find(p => p.partition === 0).offset, '1')
+  cell.same('read_committed', cell.sorted(await taken(topic, 20, null, { readUncommitted: false })), cell.committed)
+  cell.same('read_uncommitted', cell.sorted(await taken(topic, 40, null, { readUncommitted: true })), cell.numbers(40))
+}
+
 async function restart () {
   const topic = await create('restart', 1)
   await written(topic, cell.numbers(100).map(i => number(i)))
@@ -228,5 +255,6 @@ await cell.main('kafkajs', cell.versionOf('kafkajs'), {
   partitions,
   'delete-records': deleteRecords,
   shapes,
+  transactions,
   restart
 })

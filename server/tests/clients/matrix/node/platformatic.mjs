@@ -1,6 +1,6 @@
 // @platformatic/kafka: node platformatic.mjs HOST:PORT PREFIX SCENARIO...
 
-import { Admin, Consumer, Producer } from '@platformatic/kafka'
+import { Admin, Consumer, FetchIsolationLevels, Producer } from '@platformatic/kafka'
 import * as cell from './cell.mjs'
 
 const TOPIC = 2 // the resource type
@@ -25,7 +25,7 @@ async function led (topic) {
   }
 }
 
-const producer = () => new Producer({ ...base, idempotent: true, acks: -1 })
+const producer = options => new Producer({ ...base, idempotent: true, acks: -1, ...options })
 const number = (topic, i, partition = 0) => ({ topic, partition, value: Buffer.from(String(i)) })
 
 async function written (messages, options = {}) {
@@ -39,8 +39,8 @@ const reading = { autocommit: false, maxWaitTime: 100, mode: 'committed', fallba
 
 let readers = 0
 // The first records of a topic, or those from `offsets` on.
-async function taken (topic, count, offsets) {
-  const consumer = new Consumer({ ...base, groupId: `${topic}-reader-${readers++}` })
+async function taken (topic, count, offsets, options) {
+  const consumer = new Consumer({ ...base, groupId: `${topic}-reader-${readers++}`, ...options })
   const where = offsets ? { mode: 'manual', offsets } : { mode: 'earliest' }
   const stream = await consumer.consume({ ...reading, ...classic, ...where, topics: [topic] })
   const messages = []
@@ -239,6 +239,46 @@ async function shapes () {
   return 'headers are a Map here: no name twice'
 }
 
+async function transactions () {
+  const [topic, source] = [await create('transactions', 2), await create('transactions-source', 1)]
+  // The client takes offsets only from records that a member has read.
+  await written([number(source, 0), number(source, 1)])
+  const read = []
+  const { consumer, leave } = await member(topic, source, message => read.push(message))
+  await cell.waited(30, 'two records', () => read.length === 2)
+  const begin = async (writer, start) => {
+    const transaction = await writer.beginTransaction()
+    await transaction.send({ messages: cell.numbers(10).map(i => number(topic, start + i, i % 2)) })
+    return transaction
+  }
+  // Unless told so, a new producer claims id 0 and epoch 0, and is itself fenced where its transactional id is known.
+  const identity = { transactionalId: topic, producerId: -1n, producerEpoch: -1 }
+  const [first, second] = [producer(identity), producer(identity)]
+  // Its consumer remembers one aborted transaction of each producer in an answer, so the two that are aborted here have two ids.
+  const other = producer({ transactionalId: source })
+  for (const [writer, start, message, end] of [[first, 0, read[0], 'commit'], [other, 10, read[1], 'abort']]) {
+    const transaction = await begin(writer, start)
+    await transaction.addConsumer(consumer)
+    await transaction.addOffset(message)
+    await transaction[end]()
+  }
+  const fenced = await begin(first, 20)
+  const last = await begin(second, 30)
+  const told = await fenced.commit().then(() => 'done', error => JSON.stringify(error, replacer))
+  if (!told.includes('PRODUCER_FENCED')) throw new Error(`the fenced commit: ${told}`)
+  await last.commit()
+  for (const writer of [first, second, other]) await writer.close()
+  const offsets = await consumer.listCommittedOffsets({ topics: [{ topic: source, partitions: [0] }] })
+  cell.same("the group's offset", offsets.get(source), [1n])
+  await leave()
+  for (const [level, wanted] of [['READ_COMMITTED', cell.committed], ['READ_UNCOMMITTED', cell.numbers(40)]]) {
+    const messages = await taken(topic, wanted.length, null, { isolationLevel: FetchIsolationLevels[level] })
+    cell.same(level, cell.sorted(messages), wanted)
+  }
+  return 'one abort for each id: of two in one fetch its consumer shows the first as committed; a second producer of an id needs ' +
+    'producerId and producerEpoch -1; both with Apache Kafka too'
+}
+
 async function restart () {
   const topic = await create('restart', 1)
   await written(cell.numbers(100).map(i => number(topic, i)))
@@ -280,5 +320,6 @@ await cell.main('platformatic-kafka', cell.versionOf('@platformatic/kafka'), {
   partitions,
   'delete-records': deleteRecords,
   shapes,
+  transactions,
   restart
 })

@@ -9,7 +9,7 @@ import cell
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
-from aiokafka.errors import KafkaError, TopicAlreadyExistsError
+from aiokafka.errors import KafkaError, ProducerFenced, TopicAlreadyExistsError
 
 CLASSIC = {"session_timeout_ms": 6000, "heartbeat_interval_ms": 300}
 
@@ -38,8 +38,8 @@ def consumer(*topics, **more):
 
 
 @asynccontextmanager
-async def reading(topic, offsets):
-    async with consumer() as reader:
+async def reading(topic, offsets, **more):
+    async with consumer(**more) as reader:
         reader.assign([TopicPartition(topic, p) for p in offsets])
         for p, offset in offsets.items():
             reader.seek(TopicPartition(topic, p), offset)
@@ -272,6 +272,35 @@ async def shapes():
         cell.same("records", got, wanted)
 
 
+async def transactions():
+    topic = await create("transactions", 2)
+    partition = TopicPartition(topic, 0)
+
+    async def begin(writer, start):
+        await writer.begin_transaction()
+        await written(writer, [(topic, i % 2, None, b"%d" % i, {}) for i in range(start, start + 10)])
+
+    async with producer(transactional_id=topic) as first:
+        for start, offset, end in ((0, 1, first.commit_transaction), (10, 2, first.abort_transaction)):
+            await begin(first, start)
+            await first.send_offsets_to_transaction({partition: offset}, topic)
+            await end()
+        await begin(first, 20)
+        async with producer(transactional_id=topic) as second:
+            await begin(second, 30)
+            try:
+                await first.commit_transaction()
+                raise cell.Failed("a fenced producer committed")
+            except ProducerFenced:
+                pass
+            await second.commit_transaction()
+    async with consumer(group_id=topic) as group:
+        cell.same("the group's offset", await group.committed(partition), 1)
+    for level, wanted in cell.VISIBLE.items():
+        async with reading(topic, {0: 0, 1: 0}, isolation_level=level) as reader:
+            cell.same(level, sorted(int(m.value) for m in await taken(reader, len(wanted))), wanted)
+
+
 async def restart():
     topic = await create("restart", 1)
     async with producer() as writer, consumer(topic, group_id=topic, **CLASSIC) as reader:
@@ -301,6 +330,7 @@ SCENARIOS = {
     "partitions": partitions,
     "delete-records": delete_records,
     "shapes": shapes,
+    "transactions": transactions,
     "restart": restart,
 }
 running = {name: lambda scenario=scenario: asyncio.run(scenario()) for name, scenario in SCENARIOS.items()}

@@ -12,6 +12,8 @@ STARTED_MS = int(time.time() * 1000) - 3_600_000
 
 FLOWING = 600
 MEMBERS = 3
+# What each isolation level shows of the four transactions: the second is aborted, the third is fenced.
+VISIBLE = {"read_committed": [*range(10), *range(30, 40)], "read_uncommitted": list(range(40))}
 
 
 class Failed(Exception):

@@ -244,6 +244,44 @@ def shapes():
     reader.close()
 
 
+def transactions():
+    topic = create("transactions", 2)
+    group = consumer(**{"group.id": topic})
+
+    def initialised():
+        writer = producer(**{"transactional.id": topic})
+        # With a connection at hand the client asks for its coordinator at once, else a second later.
+        writer.list_topics(topic, timeout=30)
+        writer.init_transactions(30)
+        return writer
+
+    def begin(writer, start):
+        writer.begin_transaction()
+        written(writer, [(topic, i % 2, None, b"%d" % i, {}) for i in range(start, start + 10)])
+
+    first = initialised()
+    for start, offset, end in ((0, 1, first.commit_transaction), (10, 2, first.abort_transaction)):
+        begin(first, start)
+        first.send_offsets_to_transaction([TopicPartition(topic, 0, offset)], group.consumer_group_metadata(), 30)
+        end(30)
+    begin(first, 20)
+    second = initialised()
+    begin(second, 30)
+    try:
+        first.commit_transaction(30)
+        raise cell.Failed("a fenced producer committed")
+    except KafkaException as error:
+        cell.same("the fenced commit", error.args[0].name(), "_FENCED")
+    second.commit_transaction(30)
+    cell.same("the group's offset", group.committed([TopicPartition(topic, 0)], 30)[0].offset, 1)
+    group.close()
+    for level, wanted in cell.VISIBLE.items():
+        reader = consumer(**{"isolation.level": level})
+        reader.assign([TopicPartition(topic, p, 0) for p in (0, 1)])
+        cell.same(level, sorted(int(m.value()) for m in taken(reader, len(wanted))), wanted)
+        reader.close()
+
+
 def restart():
     topic = create("restart", 1)
     writer, reader = producer(), consumer(**{"group.id": topic}, **CLASSIC)
@@ -279,6 +317,7 @@ cell.main(
         "partitions": partitions,
         "delete-records": delete_records,
         "shapes": shapes,
+        "transactions": transactions,
         "restart": restart,
     },
 )

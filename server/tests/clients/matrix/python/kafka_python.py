@@ -6,7 +6,8 @@ import cell
 import kafka
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
-from kafka.errors import KafkaError, TopicAlreadyExistsError
+from kafka.errors import KafkaError, ProducerFencedError, TopicAlreadyExistsError
+from kafka.structs import OffsetAndMetadata
 
 CLASSIC = {"session_timeout_ms": 6000, "heartbeat_interval_ms": 300}
 
@@ -40,9 +41,9 @@ def consumer(*topics, **more):
     return KafkaConsumer(*topics, **settings | more)
 
 
-def reading(topic, offsets):
+def reading(topic, offsets, **more):
     """A consumer by assignment that stands at these offsets."""
-    reader = consumer()
+    reader = consumer(**more)
     reader.assign([TopicPartition(topic, p) for p in offsets])
     for p, offset in offsets.items():
         reader.seek(TopicPartition(topic, p), offset)
@@ -241,6 +242,39 @@ def shapes():
     reader.close()
 
 
+def transactions():
+    topic = create("transactions", 2)
+    partition = TopicPartition(topic, 0)
+
+    def begin(writer, start):
+        writer.begin_transaction()
+        written(writer, [(topic, i % 2, None, b"%d" % i, {}) for i in range(start, start + 10)])
+
+    first, second = producer(transactional_id=topic), producer(transactional_id=topic)
+    first.init_transactions()
+    for start, offset, end in ((0, 1, first.commit_transaction), (10, 2, first.abort_transaction)):
+        begin(first, start)
+        first.send_offsets_to_transaction({partition: OffsetAndMetadata(offset, "", -1)}, topic)
+        end()
+    begin(first, 20)
+    second.init_transactions()
+    begin(second, 30)
+    try:
+        first.commit_transaction()
+        raise cell.Failed("a fenced producer committed")
+    except ProducerFencedError:
+        pass
+    second.commit_transaction()
+    group = consumer(group_id=topic)
+    cell.same("the group's offset", group.committed(partition), 1)
+    for client in (first, second, group):
+        client.close()
+    for level, wanted in cell.VISIBLE.items():
+        reader = reading(topic, {0: 0, 1: 0}, isolation_level=level)
+        cell.same(level, sorted(int(m.value) for m in taken(reader, len(wanted))), wanted)
+        reader.close()
+
+
 def restart():
     topic = create("restart", 1)
     writer, reader = producer(), consumer(topic, group_id=topic, **CLASSIC)
@@ -276,6 +310,7 @@ cell.main(
         "partitions": partitions,
         "delete-records": delete_records,
         "shapes": shapes,
+        "transactions": transactions,
         "restart": restart,
     },
 )

@@ -146,16 +146,27 @@ def cluster():
 
 
 def unsecured():
-    """Nobody has a quota, a password or a transaction, and there are no ACLs: Kafka without an authorizer says the same."""
+    """Nobody has a quota or a password at first, and there are no ACLs: Kafka without an authorizer says the same."""
     for kind in ("users", "clients", "ips"):
         cell.same(f"settings of {kind}", tool("ConfigCommand", "--entity-type", kind, "--describe").strip(), "")
     alice = ("--entity-type", "users", "--entity-name", "alice")
     cell.same("settings of a user", tool("ConfigCommand", *alice, "--describe").strip(), "")
-    limited = refused("ConfigCommand", *alice, "--alter", "--add-config", "producer_byte_rate=1000")
-    has("the refusal of a quota", limited, "no client quotas")
+    tool("ConfigCommand", *alice, "--alter", "--add-config", "producer_byte_rate=1000")
+    has("the user's quota", tool("ConfigCommand", *alice, "--describe"), "producer_byte_rate=1000")
+    tool("ConfigCommand", *alice, "--alter", "--delete-config", "producer_byte_rate")
     has("the refusal of ACLs", refused("AclCommand", "--list"), "SecurityDisabledException: No Authorizer is configured")
-    has("the transactions", tool("TransactionsCommand", "list"), r"^TransactionalId\s+Coordinator\s+ProducerId\s+TransactionState\s*\Z")
-    has("the hanging ones", tool("TransactionsCommand", "find-hanging", "--broker-id", "1"), r"^Topic\s+Partition\s.*\s\Z")
+
+
+def transactions():
+    topic = create("transactions", 1)
+    load = ("--num-records", "100", "--record-size", "200", "--throughput", "-1")
+    tool("ProducerPerformance", "--topic", topic, *load, "--transactional-id", topic)
+    command = "TransactionsCommand"
+    listed = rf"^{topic}\s+\d+\s+(\d+)\s+CompleteCommit"
+    producer = cell.waited(30, "the commit in the list", lambda: re.search(listed, tool(command, "list"), re.M)).group(1)
+    has("the description", tool(command, "describe", "--transactional-id", topic), rf"{topic}\s+{producer}\s+\d+\s+CompleteCommit")
+    has("the producers", tool(command, "describe-producers", "--topic", topic, "--partition", "0"), rf"^{producer}\s.*\sNone")
+    has("the hanging ones", tool(command, "find-hanging", "--broker-id", "1"), r"^Topic\s+Partition\s.*\s\Z")
 
 
 def reassignment():
@@ -214,6 +225,7 @@ cell.main(
         "kafka-offsets": offsets,
         "kafka-cluster": cluster,
         "kafka-unsecured": unsecured,
+        "kafka-transactions": transactions,
         "kafka-reassignment": reassignment,
         "kafka-listings": listings,
         "streams": streams("memory"),

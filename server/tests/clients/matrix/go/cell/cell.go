@@ -79,6 +79,9 @@ func Numbers(n int) []int {
 	return all
 }
 
+// Committed is what counts of the four transactions: the second is aborted, the third is fenced.
+func Committed() []int { return append(Numbers(10), Numbers(40)[30:]...) }
+
 // Waited asks until the answer is true.
 func Waited(limit time.Duration, what string, ready func() bool) error {
 	for end := time.Now().Add(limit); !ready(); time.Sleep(50 * time.Millisecond) {

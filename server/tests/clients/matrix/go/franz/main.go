@@ -572,6 +572,7 @@ func main() {
 		"partitions":     cell.Plain(partitions),
 		"delete-records": cell.Plain(deleteRecords),
 		"shapes":         cell.Plain(shapes),
+		"transactions":   cell.Plain(transactions),
 		"restart":        cell.Plain(restart),
 	})
 }

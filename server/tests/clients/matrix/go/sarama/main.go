@@ -91,7 +91,11 @@ func numbered(topic string, partitions int, count int) error {
 }
 
 func reading(topic string, partition int32, offset int64, count int) ([]*sarama.ConsumerMessage, error) {
-	consumer, err := sarama.NewConsumer(brokers, config())
+	return readingWith(config(), topic, partition, offset, count)
+}
+
+func readingWith(c *sarama.Config, topic string, partition int32, offset int64, count int) ([]*sarama.ConsumerMessage, error) {
+	consumer, err := sarama.NewConsumer(brokers, c)
 	if err != nil {
 		return nil, err
 	}
@@ -642,6 +646,7 @@ func main() {
 		"partitions":     cell.Plain(partitions),
 		"delete-records": cell.Plain(deleteRecords),
 		"shapes":         cell.Plain(shapes),
+		"transactions":   cell.Plain(transactions),
 		"restart":        cell.Plain(restart),
 	})
 }

@@ -543,6 +543,7 @@ func main() {
 		"partitions":     cell.Plain(partitions),
 		"delete-records": cell.Lacks("the client has no DeleteRecords"),
 		"shapes":         shapes,
+		"transactions":   cell.Lacks("the client writes no batches with a producer id"),
 		"restart":        restart,
 	})
 }

@@ -4,6 +4,7 @@ import org.apache.kafka.clients.admin.AdminClient;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.TopicDescription;
+import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.utils.internals.AppInfoParser;
 
@@ -22,6 +23,11 @@ final class Release {
     static void alter(AdminClient admin, ConfigResource resource, String name, String value) throws Exception {
         AlterConfigOp set = new AlterConfigOp(new ConfigEntry(name, value), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Collections.singletonMap(resource, Collections.singleton(set))).all().get();
+    }
+
+    /** A group as a transaction names it. */
+    static ConsumerGroupMetadata group(String id) {
+        return new ConsumerGroupMetadata(id);
     }
 
     static Cell.Scenario newGroup() {

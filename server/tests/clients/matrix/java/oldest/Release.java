@@ -24,6 +24,11 @@ final class Release {
         admin.alterConfigs(Collections.singletonMap(resource, whole)).all().get();
     }
 
+    /** A group as a transaction names it. */
+    static String group(String id) {
+        return id;
+    }
+
     static Cell.Scenario newGroup() {
         return Cell.lacks("the client is older than the protocol");
     }

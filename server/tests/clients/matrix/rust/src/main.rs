@@ -16,7 +16,7 @@ use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, DefaultConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, Headers, Message, OwnedHeaders, OwnedMessage};
-use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use cell::Done;
@@ -358,6 +358,47 @@ fn shapes() -> Done {
     cell::same("headers", &told, &given)
 }
 
+fn transactions() -> Done {
+    let topic = created("transactions", 2, &[])?;
+    let group = member(&topic, &[])?;
+    let metadata = group.group_metadata().ok_or("the consumer has no group")?;
+    let at = |offset| -> Done<TopicPartitionList> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_offset(&topic, 0, Offset::Offset(offset))?;
+        Ok(list)
+    };
+    let begin = |writer: &FutureProducer, start: usize| -> Done {
+        writer.begin_transaction()?;
+        written(writer, &topic, &(start..start + 10).map(|i| number(i as i32 % 2, i)).collect::<Vec<_>>())
+    };
+    let identity = [("transactional.id", topic.as_str())];
+    let (first, second) = (producer(&identity)?, producer(&identity)?);
+    first.init_transactions(SOON)?;
+    begin(&first, 0)?;
+    first.send_offsets_to_transaction(&at(1)?, &metadata, SOON)?;
+    first.commit_transaction(SOON)?;
+    begin(&first, 10)?;
+    first.send_offsets_to_transaction(&at(2)?, &metadata, SOON)?;
+    first.abort_transaction(SOON)?;
+    begin(&first, 20)?;
+    second.init_transactions(SOON)?;
+    begin(&second, 30)?;
+    let refusal = first.commit_transaction(SOON).err().and_then(|error| error.rdkafka_error_code());
+    cell::same("the fenced commit", &refusal, &Some(RDKafkaErrorCode::Fenced))?;
+    second.commit_transaction(SOON)?;
+    let reached = group.committed_offsets(at(0)?, SOON)?.elements()[0].offset();
+    cell::same("the group's offset", &reached, &Offset::Offset(1))?;
+    let committed: Vec<usize> = (0..10).chain(30..40).collect();
+    for (level, wanted) in [("read_committed", committed), ("read_uncommitted", (0..40).collect())] {
+        let reader = member(&cell::topic(level), &[("isolation.level", level)])?;
+        reader.subscribe(&[&topic])?;
+        let mut got = numbers(&taken(&reader, wanted.len(), SOON)?);
+        got.sort_unstable();
+        cell::same(level, &got, &wanted)?;
+    }
+    Ok(())
+}
+
 fn restart() -> Done {
     let topic = created("restart", 1, &[])?;
     let (writer, reader) = (producer(&[])?, member(&topic, CLASSIC)?);
@@ -405,6 +446,7 @@ fn main() {
             "partitions" => partitions(),
             "delete-records" => delete_records(),
             "shapes" => shapes(),
+            "transactions" => transactions(),
             "restart" => restart(),
             _ => Err("no such scenario".into()),
         });
