@@ -2,12 +2,13 @@
 
 Each suite comes from the client's published package at a pinned version and gets a broker of its own with the settings that
 it wants. A test that fails and is not named in suites.toml with its cause is a failure; so is a named one that passes, and
-another number of tests that pass. `--write` keeps what came of all suites as results.md.
+another number of tests that pass. `--write` keeps what came of them in results.md.
 """
 
 import datetime
 import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -187,24 +188,30 @@ def in_words(tests):
     return ", ".join(f"{n} {outcome}" for outcome, n in counts.items()) + of
 
 
-def page(suites, told):
-    """results.md."""
-    day = datetime.date.today().isoformat()
-    lines = [
+def rows(name, suite, tests):
+    """A suite's row of counts, then one for each test that did not pass."""
+    counts, units = counted([t for t in tests if not t.unit]), counted([t for t in tests if t.unit])
+    alone = f"{units[PASSED]} passed" if sum(units.values()) else "–"
+    yield f"| {name} | {suite['version']} | {datetime.date.today()} | {' | '.join(map(str, counts.values()))} | {alone} |"
+    for test in sorted((t for t in tests if t.outcome != PASSED), key=lambda t: (t.outcome, t.name)):
+        yield f"| {name} | `{test.name}` | {test.outcome} | {test.why.replace('|', '/')} |"
+
+
+def page(suites, told, before):
+    """results.md. A suite that did not run keeps its rows of the page before, with their date."""
+    counts = ["| suite | version | run | passed | failed | skipped | the client's alone |", "|---|---|---|---|---|---|---|"]
+    causes = ["| suite | test | is | why |", "|---|---|---|---|"]
+    for name, suite in suites.items():
+        kept = [line for line in before.splitlines() if line.startswith(f"| {name} |")]
+        mine = list(rows(name, suite, told[name])) if name in told else kept
+        counts += mine[:1]
+        causes += mine[1:]
+    head = [
         "# What came of three clients' own suites", "",
-        f"Written by `run.py --write` on {day}; why a test does not pass stands in [suites.toml](suites.toml), or is what the",
-        "suite itself says. Tests of the client alone, which need no broker, are counted apart.", "",
-        "| suite | version | passed | failed | skipped | the client's alone |", "|---|---|---|---|---|---|",
+        "Written by `run.py --write`; why a test does not pass stands in [suites.toml](suites.toml), or is what the",
+        "suite itself says. Tests of the client alone, which need no broker, are counted apart.",
     ]
-    for name, tests in told.items():
-        counts, units = counted([t for t in tests if not t.unit]), counted([t for t in tests if t.unit])
-        row = [name, suites[name]["version"], *map(str, counts.values()), f"{units[PASSED]} passed" if sum(units.values()) else "–"]
-        lines.append(f"| {' | '.join(row)} |")
-    lines += ["", "| suite | test | is | why |", "|---|---|---|---|"]
-    for name, tests in told.items():
-        for test in sorted((t for t in tests if t.outcome != PASSED), key=lambda t: (t.outcome, t.name)):
-            lines.append(f"| {name} | `{test.name}` | {test.outcome} | {test.why.replace('|', '/')} |")
-    return "\n".join(lines) + "\n"
+    return "\n".join([*head, "", *counts, "", *causes, ""])
 
 
 KINDS = {"cargo": (of_crate, by_cargo), "pytest": (of_package, by_pytest)}
@@ -252,9 +259,9 @@ def main():
                 broker.kill()
         shutil.rmtree(data, ignore_errors=True)
         print(f"     {name} took {time.monotonic() - began:.0f} s", flush=True)
-    if "--write" in sys.argv and set(told) == set(suites):
-        with open(os.path.join(HERE, "results.md"), "w") as file:
-            file.write(page(suites, told))
+    if "--write" in sys.argv:
+        results = pathlib.Path(HERE, "results.md")
+        results.write_text(page(suites, told, results.read_text()))
     return 0 if good else 1
 
 
