@@ -246,6 +246,15 @@ class Broker:
         return found
 
 
+def ask(binary, brokers, *arguments):
+    """What a command of `ringlog` printed that went well."""
+    command = [binary, *arguments, "--brokers", brokers]
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RuntimeError(f"{' '.join(command)} exited {done.returncode}: {(done.stderr or done.stdout)[-500:]}")
+    return done.stdout
+
+
 def bench(binary, data, *arguments):
     """Runs `ringlog bench` with a broker of its own; its report.json. Every verdict but `valid` is printed."""
     with scratch(data) as place:
