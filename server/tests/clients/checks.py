@@ -28,16 +28,22 @@ def cells(*arguments):
     return ["matrix/matrix.py", "{binary}", "{scratch}", "{built}", *arguments]
 
 
+def secured(*checks):
+    return ["security/security.py", "{binary}", "{scratch}", "{built}", *checks]
+
+
 # What runs longest comes first, so that it does not run alone in the end.
 CHECKS = {
     "matrix": cells(),
     "copier": ["applications.py", "{binary}", "{scratch}", "{built}", "copier", "copier-three-brokers", "copier-features"],
     "streams-once": ["applications.py", "{binary}", "{scratch}", "{built}", "streams", "streams-three-brokers"],
+    "security": secured(),
     "chaos": ["chaos/chaos.py", "{binary}", "{scratch}", "{built}"],
     "java": cells("--client", "java-newest"),
     "streams": cells("--client", "kafka-tools", "--scenario", "streams", "--scenario", "streams-changelog"),
     "franz-go": cells("--client", "franz-go"),
     "librdkafka": cells("--client", "confluent-kafka"),
+    "security-brief": secured("every_key", "permissions", "logins", "goodbye"),
     "kcat": ["check_kcat.py"],
     "confluent": ["check_confluent.py"],
     "kafka_python": ["check_kafka_python.py"],
@@ -53,9 +59,9 @@ CHECKS = {
     "rules": ["chaos/check_rules.py"],
 }
 SETS = {
-    "change": ("rules", "java", "streams", "franz-go", "librdkafka", "kcat", "confluent"),
-    # The matrix holds the cells that have names of their own.
-    "all": tuple(name for name in CHECKS if name not in ("java", "streams", "franz-go", "librdkafka")),
+    "change": ("rules", "java", "streams", "franz-go", "librdkafka", "kcat", "confluent", "security-brief"),
+    # The matrix and `security` hold their parts that have names of their own.
+    "all": tuple(name for name in CHECKS if name not in ("java", "streams", "franz-go", "librdkafka", "security-brief")),
 }
 
 

@@ -4,10 +4,11 @@ import os
 import re
 import subprocess
 
+import jvm
 import keys
 import sasl
 from administrator import acl
-from places import BUILT, JAVA, SCRATCH, properties
+from places import BUILT, SCRATCH, properties
 from secured import SECURITY, Ringlog
 
 STORE_PASSWORD = "of-the-store"
@@ -43,7 +44,7 @@ class Tools:
         self.address, self.settings = address, settings
 
     def __call__(self, main, arguments, *patterns, fails=False, stdin=""):
-        command = [*JAVA, "-cp", f"{BUILT}/jars/*", f"org.apache.kafka.tools.{main}", "--bootstrap-server", self.address]
+        command = jvm.command(BUILT, jvm.TOOLS + main, "--bootstrap-server", self.address)
         command += ["--command-config", properties("client.properties", self.settings), *arguments.split()]
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120)
         said = done.stdout + done.stderr

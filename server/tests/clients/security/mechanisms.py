@@ -65,6 +65,8 @@ LACKS = {
     ("kcat", AGAIN): "Debian 12's librdkafka 2.0 does not have it",
 }
 REFUSED = r"error .*(Invalid username or password|invalid credentials)"
+# It drops an answer that arrives together with the end of its connection, Kafka's too.
+REFUSED_BY = {"kafka-python": REFUSED + "|error .*socket disconnected"}
 
 
 def visits():
@@ -93,7 +95,7 @@ def run(broker, client, chosen):
         place = dict(address=broker.at[listener], protocol=LISTENERS[listener], authority=keys.authority(), topic=topic)
         # A value fills several records of TLS.
         told.append(dict(place, value=secrets.token_hex(25_000), count="3", pause_ms="0") | given)
-        wanted.append(f"read {told[-1]['count']}$" if principal else REFUSED)
+        wanted.append(f"read {told[-1]['count']}$" if principal else REFUSED_BY.get(client, REFUSED))
     done = subprocess.run([*CLIENTS[client][1], written("visits.json", json.dumps(told))], capture_output=True, text=True, timeout=240)
     lines = done.stdout.splitlines()
     assert len(lines) == len(told), f"it said {lines} and ended with {done.stderr[-400:]!r}"
@@ -101,20 +103,26 @@ def run(broker, client, chosen):
     assert not wrong, "; ".join(wrong)
 
 
-def logins_beyond_connections(broker):
+def counted(broker, name):
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     metrics = direct.open(f"http://{broker.settings['admin.listen']}/metrics", timeout=60).read().decode()
-    logins, accepts = (re.findall(rf"(?m)^ringlog_{name}_total\S* (\d+)", metrics) for name in ("logins", "accepts"))
-    assert logins and accepts, "the metrics count no logins or no connections"
-    return sum(map(int, logins)) - sum(map(int, accepts))
+    of_cores = re.findall(rf"(?m)^ringlog_{name}_total\S* (\d+)", metrics)
+    assert of_cores, f"the metrics count no {name}"
+    return sum(map(int, of_cores))
 
 
-def column(broker, client, names):
+def logins_beyond_connections(broker):
+    return counted(broker, "logins") - counted(broker, "accepts")
+
+
+def column(broker, client):
     if client in BUILDS:
         matrix.build(f"security-{client}", BUILDS[client], BUILT)
-    chosen = {name: visit for name, visit in visits().items() if name in names and (client, name) not in LACKS}
+    chosen = {name: visit for name, visit in visits().items() if (client, name) not in LACKS}
     again = chosen.pop(AGAIN, None)
+    refusals = counted(broker, "logins_refused") + sum(principal is None for _, principal, _ in chosen.values())
     run(broker, client, chosen)
+    assert counted(broker, "logins_refused") >= refusals, "the broker did not count the wrong passwords"
     if again:
         # A client that is hung up on connects again and delivers all the same: only the counters tell the two apart.
         before = logins_beyond_connections(broker)
@@ -122,10 +130,10 @@ def column(broker, client, names):
         assert logins_beyond_connections(broker) > before, f"{AGAIN}: no connection logged in twice"
 
 
-def columns(clients, names):
+def columns():
     with Ringlog("mechanisms", settings={"admin.listen": free_address()}) as broker:
         broker.admin.scram_users("alice")
-        failed = [client for client in clients if not check(f"security {client}", lambda: column(broker, client, names))]
+        failed = [client for client in CLIENTS if not check(f"security {client}", lambda: column(broker, client))]
     assert not failed, f"{', '.join(failed)} failed"
 
 
@@ -135,8 +143,9 @@ def table():
         rows.append([name, *("n/a" if (client, name) in LACKS else "ok" if principal else "refused" for client in CLIENTS)])
     return (
         "# Clients over TLS and SASL\n\nWritten by `UPDATE_DOCS=1 ./run mechanisms` when every cell holds. The versions are those of "
-        "[the matrix](../clients.md).\n`ok`: the client wrote records and read them in a group, under ACLs for its principal alone. "
-        "`refused`: it reported the broker's message.\nLogins run over TLS unless the row says otherwise.\n\n"
+        "[the matrix](../clients.md).\n`ok`: the client wrote records and read them in a group, under ACLs for its principal alone."
+        "\n`refused`: it reported the broker's message; kafka-python may report only a lost connection, as it does with Kafka.\n"
+        "Logins run over TLS unless the row says otherwise.\n\n"
         + "".join(f"| {' | '.join(row)} |\n" for row in rows)
         + "\nNot run (n/a):\n\n"
         + "".join(f"- {client}, {name}: {why}.\n" for (client, name), why in LACKS.items())
@@ -144,13 +153,9 @@ def table():
 
 
 def every_client():
-    columns(CLIENTS, visits())
+    columns()
     path = os.path.join(HERE, "mechanisms.md")
     if os.environ.get("UPDATE_DOCS"):
         with open(path, "w") as file:
             file.write(table())
     assert open(path).read() == table(), "mechanisms.md is not the table of this run: UPDATE_DOCS=1 writes it"
-
-
-def java_alone():
-    columns(["java"], set(visits()) - {AGAIN})

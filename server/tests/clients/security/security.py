@@ -28,7 +28,6 @@ TABLES = {table.__name__: table for table in (permissions, matching, edges, logi
 CHECKS = {
     "every_key": permissions.every_key_is_asked,
     "mechanisms": mechanisms.every_client,
-    "java_alone": mechanisms.java_alone,
     "key_stores": kafka_tools.key_stores,
     "tools": kafka_tools.users_and_acls,
     "token_tool": kafka_tools.delegation_tokens,
@@ -51,9 +50,7 @@ def main():
         return f"no check {', '.join(sorted(unknown))}: there are {', '.join(checks)}"
     shutil.rmtree(SCRATCH, ignore_errors=True)
     os.makedirs(SCRATCH)
-    # `mechanisms` holds `java_alone`.
-    names = names or [name for name in checks if name != "java_alone"]
-    passed = [check(f"security {name}", checks[name]) for name in names]
+    passed = [check(f"security {name}", checks[name]) for name in names or checks]
     return 0 if all(passed) else 1
 
 
