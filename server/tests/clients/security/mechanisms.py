@@ -15,7 +15,7 @@ import urllib.request
 import keys
 import matrix
 import sasl
-from administrator import acl
+from administrator import acl, until
 from places import BUILT, HERE, JAVA, written
 from secured import BRIEF_MS, LISTENERS, MECHANISMS, Ringlog, free_address
 from verdict import check
@@ -122,12 +122,13 @@ def column(broker, client):
     again = chosen.pop(AGAIN, None)
     refusals = counted(broker, "logins_refused") + sum(principal is None for _, principal, _ in chosen.values())
     run(broker, client, chosen)
-    assert counted(broker, "logins_refused") >= refusals, "the broker did not count the wrong passwords"
+    # Metrics lag behind the answers.
+    until("the wrong passwords are counted", lambda: counted(broker, "logins_refused") >= refusals, seconds=20)
     if again:
         # A client that is hung up on connects again and delivers all the same: only the counters tell the two apart.
         before = logins_beyond_connections(broker)
         run(broker, client, {AGAIN: again})
-        assert logins_beyond_connections(broker) > before, f"{AGAIN}: no connection logged in twice"
+        until("a connection has logged in twice", lambda: logins_beyond_connections(broker) > before, seconds=20)
 
 
 def columns():
