@@ -14,6 +14,12 @@ const ADMIN_PORT: u16 = 9644;
 /// # Errors
 /// What it could mean and does not say, with the way to say it.
 pub fn broker_address(text: &str) -> Result<String, String> {
+    let scheme = text.trim().split_once("://").map(|(scheme, _)| scheme.to_ascii_uppercase());
+    if let Some(protocol @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")) = scheme.as_deref() {
+        return Err(format!(
+            "write HOST:PORT, which is plaintext unless -X security.protocol={protocol} is given"
+        ));
+    }
     address(text, "plaintext", PORT)
 }
 

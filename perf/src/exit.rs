@@ -6,7 +6,7 @@
 //! | 1 | failed |
 //! | 2 | wrong usage or settings |
 //! | 3 | a precondition is not met: disk, limits, kernel, port |
-//! | 4 | no connection, or no answer in time |
+//! | 4 | no connection, no login, or no answer in time |
 //! | 5 | the data check found something |
 //! | 6 | the run is invalid: the generator was late, the rate was not reached; a comparison has too few pairs |
 //! | 10 | a comparison found a regression |
@@ -145,7 +145,7 @@ pub fn of_load(error: &LoadError) -> u8 {
 }
 
 fn of_client(error: &ClientError) -> u8 {
-    if error.is_connection() { CONNECTION } else { FAILED }
+    if error.is_connection() || matches!(error, ClientError::Access { .. }) { CONNECTION } else { FAILED }
 }
 
 #[cfg(test)]

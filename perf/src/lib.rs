@@ -9,6 +9,7 @@
 //! | [`load`] | the load generator: a Kafka client that knows nothing of our broker |
 //! | [`report`] | what a run leaves behind: table, report.json, .hlog files, one offline page |
 //! | [`address`] | where a broker is, as people type it |
+//! | [`security`] | TLS and SASL, as people say them |
 //! | [`admin`] | asking a running broker's admin endpoint |
 //! | [`exit`] | exit codes, and which error has which |
 //! | [`paint`] | verdicts in colour, where the terminal has it |
@@ -18,7 +19,7 @@
 //! | [`text`] | text files and input, however they were saved |
 //!
 //! The lab is a client: it starts brokers as processes and knows them by Kafka's frames and the admin endpoint. Of the house it
-//! imports `wire`, `engine::record` and `engine::base`. The commands of every day in `tools` share its client.
+//! imports `auth`, `wire`, `engine::record` and `engine::base`. The commands of every day in `tools` share its client.
 
 pub mod address;
 pub mod admin;
@@ -31,6 +32,7 @@ pub mod paint;
 pub mod places;
 mod process;
 pub mod report;
+pub mod security;
 pub mod stop;
 pub mod text;
 pub mod versus;

@@ -9,6 +9,7 @@ use anyhow::Context;
 use super::{BenchArgs, disk, settle, workload};
 use crate::exit::Usage;
 use crate::floors::{self, Budget, Cores, Session};
+use crate::load::access::Access;
 use crate::load::cpus::usable_cpus;
 use crate::load::null::{KEEP_BYTES_MAX, NullBroker, Options};
 use crate::load::plan::{Acks, KeySpread, Pace, Plan};
@@ -126,6 +127,7 @@ fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
     let null = NullBroker::launch(null_options(plan, cores)).context("start the null broker")?;
     let plan = Plan {
         brokers: vec![null.address()],
+        access: Access::default(),
         topic_configs: Vec::new(),
         pace: Pace::Closed,
         acks: if plan.acks == Acks::None { Acks::Leader } else { plan.acks },

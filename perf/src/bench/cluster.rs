@@ -11,6 +11,7 @@ use super::settle::Settled;
 use super::target::Target;
 use crate::exit::{Usage, sentence};
 use crate::load::client::Client;
+use crate::load::plan::Plan;
 use crate::load::setup::view_topic;
 use crate::load::{Phase, Progress};
 use crate::report::cluster::{Cluster, Killed};
@@ -102,8 +103,7 @@ pub(super) fn facts(settled: &Settled, broker: &BrokerFacts, cpus_of_all: u32) -
 /// Kills a broker half-way through the window.
 #[derive(Debug)]
 pub(super) struct Killer<'a> {
-    pub(super) topic: &'a str,
-    pub(super) brokers: &'a [String],
+    pub(super) plan: &'a Plan,
     /// Whether it tried, and whom it killed.
     pub(super) done: Option<Option<Killed>>,
 }
@@ -121,8 +121,8 @@ impl Killer<'_> {
     }
 
     fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<Killed> {
-        let mut client = Client::connect_any(self.brokers)?;
-        let view = view_topic(&mut client, self.topic)?.context("a partition has no leader already")?;
+        let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
+        let view = view_topic(&mut client, &self.plan.topic)?.context("a partition has no leader already")?;
         let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
         target.kill(node)?;
         Ok(Killed { node, led, after_s: elapsed.as_secs_f64() })

@@ -76,6 +76,7 @@ use std::path::PathBuf;
 use clap::{Args, FromArgMatches};
 
 use crate::places;
+use crate::security::SecurityArgs;
 use crate::versus::{self, VersusArgs};
 
 pub(crate) use around::generator_ceiling;
@@ -168,6 +169,9 @@ pub struct BenchArgs {
     /// Brokers to put under load, instead of one of our own; any that speaks the Kafka protocol
     #[arg(long, short, value_name = "HOST:PORT", visible_alias = "bootstrap-server", value_delimiter = ',', value_parser = crate::address::broker_address)]
     pub brokers: Vec<String>,
+    /// How to get in there.
+    #[command(flatten)]
+    pub security: SecurityArgs,
     /// Process of these brokers, if it runs here: the report then has its CPU and memory
     #[arg(long, value_name = "PID", requires = "brokers")]
     pub broker_pid: Option<u32>,

@@ -152,7 +152,7 @@ fn judge(args: &CompareArgs, sides: &[Side; 2], dirs: &[PathBuf; 2], out: &Path)
     let question = Question {
         metrics: args.metric.clone(),
         deliberate: true,
-        command_line: std::env::args().map(|arg| words::quoted(&arg)).collect::<Vec<_>>().join(" "),
+        command_line: words::as_typed(),
         ..Question::default()
     };
     let stores = args.noise.as_ref().map_or_else(places::all_noise, |store| vec![store.clone()]);

@@ -37,15 +37,15 @@ pub(super) fn take(knobs: &mut Knobs, role: Role, name: &str, value: &str) -> an
     let wrong = || format!("{name}={value}");
     let number = || value.parse::<u64>().with_context(wrong);
     let word = |e: String| anyhow::anyhow!(e).context(wrong());
-    if name.starts_with("sasl.") || name.starts_with("ssl.") {
-        bail!("{}: the load generator speaks plain text only", wrong());
+    if name.starts_with("sasl.")
+        || name.starts_with("ssl.")
+        || (name == "security.protocol" && value != "PLAINTEXT")
+    {
+        // Without the value, which may be a secret.
+        bail!("{name}: a driver file is for plain text; move TLS and SASL to a file for --command-config");
     }
-    match name {
-        "security.protocol" if value != "PLAINTEXT" => {
-            bail!("{}: the load generator speaks plain text only", wrong())
-        }
-        "transactional.id" => bail!("{}: the load generator has no transactions", wrong()),
-        _ => {}
+    if name == "transactional.id" {
+        bail!("{}: the load generator has no transactions", wrong());
     }
     match (role, name) {
         (Role::Producer | Role::Common, "acks") => {

@@ -17,6 +17,7 @@ use super::target::Target;
 use super::watch::{Seen, Wanted, watch};
 use super::{BenchArgs, cluster, outcome, slo, words, workload};
 use crate::exit;
+use crate::load::access::Access;
 use crate::load::cpus::usable_cpus;
 use crate::load::null::KEEP_BYTES_MAX;
 use crate::load::plan::Payload;
@@ -26,6 +27,7 @@ use crate::places;
 use crate::report::data::{BrokerFacts, LoadSettings, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::json::{Document, Produce};
 use crate::report::{Run, calendar, machine};
+use crate::security::secrets::redacted;
 
 /// Progress that nobody has looked at yet; a watcher that lags misses some.
 const PROGRESS_QUEUE: usize = 64;
@@ -46,6 +48,7 @@ pub(super) struct Session {
     target: Option<Target>,
     broker: BrokerFacts,
     brokers: Vec<String>,
+    access: Access,
     /// Why somebody's broker still has a topic of ours.
     left_behind: Option<anyhow::Error>,
     profiler: Option<Profiler>,
@@ -60,7 +63,16 @@ impl Session {
         if args.brokers.is_empty() && !args.null {
             args.set.splice(0..0, sets);
         } else if !sets.is_empty() {
-            eprintln!("note    for brokers of our own only, and not set here: {}", sets.join(" "));
+            eprintln!(
+                "note    for brokers of our own only, and not set here: {}",
+                sets.iter().map(|set| redacted(set)).collect::<Vec<_>>().join(" ")
+            );
+        }
+        let access = if args.brokers.is_empty() { Access::default() } else { args.security.read()?.access };
+        if args.brokers.is_empty() && args.security.is_given() {
+            eprintln!(
+                "note    --command-config and -X are for --brokers, and not used with a broker of our own"
+            );
         }
         let machine = machine::fingerprint(&args.data);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
@@ -78,6 +90,7 @@ impl Session {
             target: None,
             broker,
             brokers,
+            access,
             left_behind: None,
             profiler,
         })
@@ -103,6 +116,7 @@ impl Session {
         let second = || usable_cpus().get(1).copied().filter(|_| !self.args.unpinned);
         plan.core = self.args.load_core.or_else(second);
         plan.brokers.clone_from(&self.brokers);
+        plan.access = self.access.clone();
         if let Some(file) = &settled.payload_file {
             plan.payload = payload(file)?;
         }
@@ -149,7 +163,7 @@ impl Session {
     pub(super) fn measure(&mut self, mut settled: Settled, run_id: String) -> anyhow::Result<(Run, Outcome)> {
         let mut target = self.target.take().expect("the session was started");
         settled.plan.brokers.clone_from(&self.brokers);
-        let mut killer = Killer { topic: &settled.plan.topic, brokers: &self.brokers, done: None };
+        let mut killer = Killer { plan: &settled.plan, done: None };
         let driven = self.drive(&settled, &mut target, settled.kill_one.then_some(&mut killer));
         let killed = killer.done.flatten();
         let durability = target.durability(&settled.plan);

@@ -11,6 +11,7 @@ use super::disk;
 use super::knobs::Knobs;
 use super::quantity::{AcksWord, Bytes, CodecWord, Pair, RatePlan, SizeRange, Span};
 use super::slo::Slo;
+use crate::load::access::Access;
 use crate::load::plan::{
     Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Mode, Pace, Payload, Plan, Promise, Sizes, Stage,
 };
@@ -148,6 +149,7 @@ pub fn settle(flags: &Knobs, file: &Knobs, topic: String) -> Settled {
     let payload_file = p.maybe("payload-file", |k| &k.payload_file);
     let mut plan = Plan {
         brokers: Vec::new(),
+        access: Access::default(),
         topic: p.pick("topic", |k| &k.topic, || topic),
         topic_configs: topic_configs(&mut p),
         partitions: p.pick("partitions", |k| &k.partitions, || 6),
@@ -310,6 +312,7 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         acks: plan.acks,
         compression: CodecWord(plan.codec).to_string(),
         idempotence: plan.idempotence,
+        security: (!plan.access.is_plain()).then(|| plan.access.protocol().to_string()),
         seed: plan.seed,
     }
 }

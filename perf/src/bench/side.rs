@@ -9,6 +9,7 @@ use super::BenchArgs;
 use super::knobs::{Knobs, PACES};
 use super::quantity::Pair;
 use crate::exit::Usage;
+use crate::security::secrets::redacted;
 
 /// The word for a side on which nothing is changed.
 const PLAIN: &str = "default";
@@ -76,7 +77,8 @@ impl Side {
 
     /// What people call it.
     pub(super) fn name(&self) -> String {
-        if self.words.is_empty() { PLAIN.to_string() } else { self.words.join(" ") }
+        let words: Vec<String> = self.words.iter().map(|word| redacted(word)).collect();
+        if words.is_empty() { PLAIN.to_string() } else { words.join(" ") }
     }
 
     /// The load with what this side changes.

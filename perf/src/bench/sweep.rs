@@ -220,10 +220,7 @@ impl Sweep {
             tool_version: run.tool_version.clone(),
             workload: run.workload.clone(),
             started_unix_ms: self.started_unix_ms,
-            command_line: std::env::args()
-                .map(|arg| super::words::quoted(&arg))
-                .collect::<Vec<_>>()
-                .join(" "),
+            command_line: super::words::as_typed(),
             durability: run.durability.clone(),
             broker: run.broker.clone(),
             machine: run.machine.clone(),

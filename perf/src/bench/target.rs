@@ -206,7 +206,7 @@ impl Target {
     pub(super) fn durability(&self, plan: &Plan) -> DurabilityMode {
         let acks = plan.acks;
         let flush = || -> Result<(i64, i64), ClientError> {
-            let mut client = Client::connect_any(&plan.brokers)?;
+            let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
             let found = topic_configs(&mut client, &plan.topic, &["flush.messages", "flush.ms"])?;
             let number = |name: &str| found.get(name).and_then(|v| v.parse().ok()).unwrap_or(i64::MAX);
             Ok((number("flush.messages"), number("flush.ms")))
@@ -227,7 +227,8 @@ impl Target {
     /// Deletes the topic of a load that is over. A broker that is gone has none.
     pub(super) fn forget(&self, plan: &Plan) -> anyhow::Result<()> {
         let left = || format!("topic {} is left behind", plan.topic);
-        match Client::connect_any(&plan.brokers).and_then(|mut client| delete_topic(&mut client, &plan.topic))
+        match Client::connect_any(&plan.brokers, &plan.access)
+            .and_then(|mut client| delete_topic(&mut client, &plan.topic))
         {
             Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => Ok(()),
             // Our own broker's data goes with it.

@@ -8,6 +8,7 @@ use crate::load::plan::Pace;
 use crate::report;
 use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::terminal;
+use crate::security::secrets::redacted;
 
 /// What is about to happen, on standard error.
 pub(super) fn header(settled: &Settled, machine: &MachineFingerprint, broker: &BrokerFacts) {
@@ -57,8 +58,8 @@ pub(super) fn settings(settled: &Settled, args: &BenchArgs) -> Vec<Setting> {
     if let Some(core) = settled.plan.core {
         all.push(derived("load.core", core.to_string()));
     }
-    for set in &args.set {
-        let (name, value) = set.split_once('=').unwrap_or((set, ""));
+    for set in args.set.iter().map(|set| redacted(set)) {
+        let (name, value) = set.split_once('=').unwrap_or((&set, ""));
         all.push(Setting { name: name.to_string(), value: value.to_string(), origin: Origin::Set });
     }
     all
@@ -102,9 +103,20 @@ pub(super) fn command_line(settled: &Settled, args: &BenchArgs) -> String {
         line.push_str(&format!(" --brokers {broker}"));
     }
     for set in &args.set {
-        line.push_str(&format!(" --set {set}"));
+        line.push_str(&format!(" --set {}", quoted(&redacted(set))));
+    }
+    if let Some(file) = &args.security.command_config {
+        line.push_str(&format!(" --command-config {}", quoted(&file.to_string_lossy())));
+    }
+    for property in &args.security.properties {
+        line.push_str(&format!(" --command-property {}", quoted(&redacted(property))));
     }
     line
+}
+
+/// The command line of this process, without its secrets.
+pub(super) fn as_typed() -> String {
+    std::env::args_os().map(|word| quoted(&redacted(&word.to_string_lossy()))).collect::<Vec<_>>().join(" ")
 }
 
 /// A value as a shell takes it.

@@ -3,17 +3,26 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use wire::{
     ApiKey, DecodeError, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Writer, api_versions,
+    sasl_handshake,
 };
 
-use super::socket::CONNECT_TIMEOUT;
+use super::access::{Access, CLIENT_ID};
+use super::login::{self, HANDSHAKE_VERSION, Session};
+use super::stream::{Stream, is_hang_up, objection};
 
-/// The name under which brokers see us.
-pub const CLIENT_ID: &str = "ringlog";
+/// How long a connection may take to open.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How a record of TLS begins that is an alert: what such a port answers to plain text.
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
+
+/// What a client in plain text is told at such a port.
+const USE_TLS: &str = "use --command-config FILE, or -X security.protocol=SSL or SASL_SSL";
 
 /// How long one call may take.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,6 +40,14 @@ pub enum ClientError {
         address: String,
         /// Why not.
         source: io::Error,
+    },
+    /// The broker is there, but TLS or the login failed: trying again does not help.
+    #[error("cannot get in at {address}: {reason}")]
+    Access {
+        /// Where.
+        address: String,
+        /// Why not, with the way out.
+        reason: String,
     },
     /// The connection ended, or nothing came within [`CALL_TIMEOUT`].
     #[error("{address} did not answer {api:?}: {source}")]
@@ -95,22 +112,16 @@ impl Versions {
 /// A blocking connection to one broker.
 #[derive(Debug)]
 pub struct Client {
-    stream: TcpStream,
+    stream: Stream,
+    access: Access,
+    session: Option<Session>,
+    /// Whether more than ApiVersions was answered, which needs no login.
+    is_admitted: bool,
     address: String,
     versions: Versions,
     correlation_id: i32,
     out: Writer,
     inbox: Vec<u8>,
-}
-
-/// The address of `host:port`. Of several, as `localhost` has in IPv6 and IPv4, the first where somebody listens.
-pub fn resolve(address: &str) -> Result<SocketAddr, ClientError> {
-    let fail = |source| ClientError::Connect { address: address.to_string(), source };
-    let found: Vec<SocketAddr> = address.to_socket_addrs().map_err(fail)?.collect();
-    match found[..] {
-        [only] => Ok(only),
-        _ => open(address)?.peer_addr().map_err(fail),
-    }
 }
 
 /// Connects to the first address of `HOST:PORT` that takes a connection: `localhost` is one of IPv6 and one of IPv4, and a
@@ -129,9 +140,23 @@ pub(crate) fn connect(address: &str, patience: Duration) -> io::Result<TcpStream
     Err(last)
 }
 
-fn open(address: &str) -> Result<TcpStream, ClientError> {
+/// A connection that blocks, its TLS handshake done.
+pub(super) fn open(address: &str, access: &Access) -> Result<Stream, ClientError> {
     let fail = |source| ClientError::Connect { address: address.to_string(), source };
-    connect(address, CONNECT_TIMEOUT).map_err(fail)
+    let tcp = connect(address, CONNECT_TIMEOUT).map_err(fail)?;
+    tcp.set_nodelay(true).map_err(fail)?;
+    tcp.set_read_timeout(Some(CALL_TIMEOUT)).map_err(fail)?;
+    tcp.set_write_timeout(Some(CALL_TIMEOUT)).map_err(fail)?;
+    let Some(config) = &access.tls else { return Ok(Stream::Plain(tcp)) };
+    Stream::tls(tcp, config.clone(), address).map_err(|error| match objection(&error) {
+        Some(reason) => ClientError::Access { address: address.to_string(), reason },
+        // A broker that is stopping does the same, so this is worth another try.
+        None if is_hang_up(&error) => fail(io::Error::new(
+            error.kind(),
+            "it hung up in the TLS handshake; does this port speak plain text?",
+        )),
+        None => fail(error),
+    })
 }
 
 /// Where a broker is, by what metadata tells. An IPv6 address stands in brackets, or nobody could tell its port.
@@ -144,15 +169,16 @@ pub fn host_port(host: &str, port: i32) -> String {
 }
 
 impl Client {
-    /// Connects and asks what the broker speaks.
-    pub fn connect(address: &str) -> Result<Client, ClientError> {
-        let fail = |source| ClientError::Connect { address: address.to_string(), source };
-        let stream = open(address)?;
-        stream.set_nodelay(true).map_err(fail)?;
-        stream.set_read_timeout(Some(CALL_TIMEOUT)).map_err(fail)?;
-        stream.set_write_timeout(Some(CALL_TIMEOUT)).map_err(fail)?;
+    /// Connects, asks what the broker speaks, and logs in.
+    ///
+    /// # Errors
+    /// No connection, or [`ClientError::Access`].
+    pub fn connect(address: &str, access: &Access) -> Result<Client, ClientError> {
         let mut client = Client {
-            stream,
+            stream: open(address, access)?,
+            access: access.clone(),
+            session: None,
+            is_admitted: false,
             address: address.to_string(),
             versions: Versions::default(),
             correlation_id: 0,
@@ -160,15 +186,22 @@ impl Client {
             inbox: Vec::new(),
         };
         client.learn_versions()?;
+        if let Some(sasl) = &access.sasl {
+            let version = client.common(ApiKey::SaslAuthenticate)?;
+            client.session = Some(Session::new(sasl.clone(), access.client_id(), version));
+            client.log_in_if_due()?;
+        }
         Ok(client)
     }
 
     /// Connects to the first of `addresses` that answers.
-    pub fn connect_any(addresses: &[String]) -> Result<Client, ClientError> {
+    pub fn connect_any(addresses: &[String], access: &Access) -> Result<Client, ClientError> {
         let mut last = None;
         for address in addresses {
-            match Client::connect(address) {
+            match Client::connect(address, access) {
                 Ok(client) => return Ok(client),
+                // A refusal says more than the next broker's silence.
+                Err(_) if matches!(last, Some(ClientError::Access { .. })) => {}
                 Err(e) => last = Some(e),
             }
         }
@@ -194,6 +227,59 @@ impl Client {
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// The connection and its login, for who goes on without blocking.
+    pub(super) fn into_parts(self) -> (Stream, Option<Session>) {
+        (self.stream, self.session)
+    }
+
+    fn log_in_if_due(&mut self) -> Result<(), ClientError> {
+        let Some(session) = self.session.as_mut().filter(|session| session.is_due()) else { return Ok(()) };
+        let mut next = Some(session.begin());
+        while let Some(frame) = next {
+            if let Err(error) = exchange(&mut self.stream, &frame, login::CORRELATION_ID, &mut self.inbox) {
+                return Err(self.explain(ApiKey::SaslAuthenticate, error));
+            }
+            let refused = |reason| ClientError::Access { address: self.address.clone(), reason };
+            next = session.step(&self.inbox).map_err(|error| refused(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Why a call got no answer. Brokers hang up without a word on a client that lacks TLS or a login.
+    fn explain(&self, api: ApiKey, mut source: io::Error) -> ClientError {
+        let address = self.address.clone();
+        if let Some(reason) = objection(&source) {
+            return ClientError::Access { address, reason };
+        }
+        if is_hang_up(&source) && api == ApiKey::ApiVersions {
+            let guess = match self.access.tls {
+                None => format!("it hung up; if this port speaks TLS, {USE_TLS}"),
+                Some(_) => "it hung up; does it want a client certificate that it trusts?".to_owned(),
+            };
+            source = io::Error::new(source.kind(), guess);
+        } else if is_hang_up(&source)
+            && !self.is_admitted
+            && self.session.is_none()
+            && api != ApiKey::SaslHandshake
+            && let Some(mechanisms) = self.mechanisms()
+        {
+            let reason = format!(
+                "it wants a login by {mechanisms}; use --command-config FILE, or -X sasl.mechanism, -X user and -X pass"
+            );
+            return ClientError::Access { address, reason };
+        }
+        ClientError::Io { address, api, source }
+    }
+
+    /// The mechanisms of this port, if it wants a login: it lists them for who asks for one that it has not.
+    fn mechanisms(&self) -> Option<String> {
+        self.versions.of(ApiKey::SaslHandshake)?;
+        let mut client = Client::connect(&self.address, &self.access).ok()?;
+        let request = sasl_handshake::Request { mechanism: "NONE" };
+        let answer: sasl_handshake::Response<'_> = client.call_up_to(HANDSHAKE_VERSION, &request).ok()?;
+        (answer.error_code == ErrorCode::UnsupportedSaslMechanism).then(|| answer.mechanisms.join(" or "))
     }
 
     fn learn_versions(&mut self) -> Result<(), ClientError> {
@@ -247,7 +333,7 @@ impl Client {
 
     /// How long the next calls may take; [`CALL_TIMEOUT`] until this is said.
     pub fn set_patience(&mut self, patience: Duration) -> io::Result<()> {
-        self.stream.set_read_timeout(Some(patience))
+        self.stream.tcp().set_read_timeout(Some(patience))
     }
 
     fn call_at<'s, 'q, Q: Message<'q>, A: Message<'s>>(
@@ -255,9 +341,11 @@ impl Client {
         version: i16,
         request: &Q,
     ) -> Result<A, ClientError> {
+        self.log_in_if_due()?;
         self.frame(version, request);
-        let exchanged = self.exchange();
-        exchanged.map_err(|source| ClientError::Io { address: self.address.clone(), api: Q::KEY, source })?;
+        let exchanged = exchange(&mut self.stream, self.out.head(), self.correlation_id, &mut self.inbox);
+        exchanged.map_err(|error| self.explain(Q::KEY, error))?;
+        self.is_admitted |= Q::KEY != ApiKey::ApiVersions;
         let fail = |source| ClientError::Decode { address: self.address.clone(), api: Q::KEY, source };
         let mut reader = Reader::new(&self.inbox);
         ResponseHeader::decode(Q::KEY, version, &mut reader).map_err(fail)?;
@@ -270,37 +358,41 @@ impl Client {
             api_key: Q::KEY,
             api_version: version,
             correlation_id: self.correlation_id,
-            client_id: Some(CLIENT_ID.into()),
+            client_id: Some(self.access.client_id().into()),
         };
         self.out.clear();
         header.frame(request, &mut self.out);
         assert!(self.out.splices().is_empty(), "a blocking call carries its records in its own bytes");
     }
 
-    fn exchange(&mut self) -> io::Result<()> {
-        self.stream.write_all(self.out.head())?;
-        let mut size = [0; 4];
-        self.stream.read_exact(&mut size)?;
-        let size = i32::from_be_bytes(size);
-        let size = usize::try_from(size).ok().filter(|n| (4..=RESPONSE_BYTES_MAX).contains(n));
-        let size =
-            size.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a frame of an impossible size"))?;
-        self.inbox.resize(size, 0);
-        self.stream.read_exact(&mut self.inbox)?;
-        let answered = i32::from_be_bytes([self.inbox[0], self.inbox[1], self.inbox[2], self.inbox[3]]);
-        if answered != self.correlation_id {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the answer to another request"));
-        }
-        Ok(())
-    }
-
     /// Sends an already built request and waits for nothing: a produce with acks=0.
     pub fn tell<'q, Q: Message<'q>>(&mut self, request: &Q) -> Result<(), ClientError> {
         let version = self.common(Q::KEY)?;
+        self.log_in_if_due()?;
         self.frame(version, request);
-        let sent = self.stream.write_all(self.out.head());
+        let sent = self.stream.write_all(self.out.head()).and_then(|()| self.stream.flush());
         sent.map_err(|source| ClientError::Io { address: self.address.clone(), api: Q::KEY, source })
     }
+}
+
+/// Sends a frame and reads its answer, without the length field, into `inbox`.
+fn exchange(stream: &mut Stream, frame: &[u8], correlation_id: i32, inbox: &mut Vec<u8>) -> io::Result<()> {
+    let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what);
+    stream.write_all(frame)?;
+    stream.flush()?;
+    let mut size = [0; 4];
+    stream.read_exact(&mut size)?;
+    if size.starts_with(&TLS_ALERT) {
+        return Err(invalid(&format!("this port speaks TLS; {USE_TLS}")));
+    }
+    let size =
+        usize::try_from(i32::from_be_bytes(size)).ok().filter(|n| (4..=RESPONSE_BYTES_MAX).contains(n));
+    inbox.resize(size.ok_or_else(|| invalid("a frame of an impossible size"))?, 0);
+    stream.read_exact(inbox)?;
+    if !inbox.starts_with(&correlation_id.to_be_bytes()) {
+        return Err(invalid("the answer to another request"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

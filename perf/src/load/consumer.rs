@@ -10,7 +10,6 @@ use engine::record::{BatchHeader, Records, crc_matches, payload};
 
 use super::LoadError;
 use super::check::Checker;
-use super::client::CLIENT_ID;
 use super::interval::{Clock, Counts};
 use super::plan::Acks;
 use super::run::{Run, Tally};
@@ -332,7 +331,7 @@ fn ask_starts(run: &Run, link: &Link, out: &mut Writer) -> Result<(), LoadError>
         api_key: ApiKey::ListOffsets,
         api_version: version,
         correlation_id: link.correlation_id,
-        client_id: Some(CLIENT_ID.into()),
+        client_id: Some(run.plan.access.client_id().into()),
     };
     out.clear();
     header.frame(&request, out);
@@ -379,7 +378,7 @@ fn encode(run: &Run, link: &Link, role: Role, out: &mut Writer) {
         api_key: ApiKey::Fetch,
         api_version: run.fetch_version,
         correlation_id: link.correlation_id,
-        client_id: Some(CLIENT_ID.into()),
+        client_id: Some(run.plan.access.client_id().into()),
     };
     out.clear();
     header.frame(&request, out);

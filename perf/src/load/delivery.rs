@@ -13,7 +13,6 @@ use wire::{
 };
 
 use super::LoadError;
-use super::client::CLIENT_ID;
 use super::clock::now_ns;
 use super::image::Image;
 use super::interval::{Clock, Counts};
@@ -249,6 +248,10 @@ impl Delivery {
         let Some(link) = self.links[node].as_mut() else { return Ok(()) };
         while link.socket.fill()? {
             let now_ns = now_ns();
+            if !link.socket.is_idle() {
+                // This may be the end of a login that it waits for.
+                link.free_ns = now_ns;
+            }
             while let Some(frame) = link.socket.frame()? {
                 let answer = answer(run, frame)?;
                 link.socket.drop_frame();
@@ -358,7 +361,7 @@ fn encode(run: &Run, partition: usize, correlation_id: i32, batch_bytes: usize, 
         api_key: ApiKey::Produce,
         api_version: run.produce_version,
         correlation_id,
-        client_id: Some(CLIENT_ID.into()),
+        client_id: Some(run.plan.access.client_id().into()),
     };
     out.clear();
     header.frame(&request, out);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use wire::ApiKey;
 
 use super::check::Findings;
-use super::client::{Client, resolve};
+use super::client::Client;
 use super::clock::{now_ns, wall_ms};
 use super::consumer::{Consumer, Reading, Role};
 use super::cpus::pin;
@@ -93,7 +93,7 @@ pub(super) struct Drive<'a> {
 pub fn run(plan: &Plan, stop: &AtomicBool, watch: &mut dyn FnMut(&Progress)) -> Result<Outcome, LoadError> {
     plan.check()?;
     pin(plan.core);
-    let mut client = Client::connect_any(&plan.brokers)?;
+    let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
     let began_ns = now_ns();
     let since_ms = || (now_ns() - began_ns) as f64 / 1e6;
     let partitions = plan.partitions as i32;
@@ -121,7 +121,7 @@ pub fn run(plan: &Plan, stop: &AtomicBool, watch: &mut dyn FnMut(&Progress)) -> 
 
 /// A connection to a broker that leads something.
 fn connect(run: &Run, node: usize, frame_bytes_max: usize) -> Result<Socket, LoadError> {
-    Ok(Socket::connect(resolve(run.leaders.address(node))?, frame_bytes_max)?)
+    Ok(Socket::connect(run.leaders.address(node), &run.plan.access, frame_bytes_max)?)
 }
 
 impl<'a> Drive<'a> {
@@ -349,11 +349,11 @@ impl<'a> Drive<'a> {
 
     /// Warm-up and window; returns when the window began, or when it failed and why.
     fn measure(&mut self) -> Result<u64, (u64, Option<LoadError>)> {
-        let now = now_ns();
         let plan = self.run.plan.clone();
         if plan.mode.fetches() {
             self.connect_readers().map_err(|e| (now_ns(), Some(e)))?;
         }
+        let now = now_ns();
         // Stages wait for the end of a warm-up whose length nobody knows.
         let planned_start = plan.warm_rule.map_or(now + plan.warm_up.as_nanos() as u64, |_| u64::MAX);
         if plan.mode.produces() {

@@ -33,7 +33,7 @@ impl Drive<'_> {
         if !self.run.leaders.are_missing() {
             self.missing_since_ns = None;
         } else if self.scout.is_none() {
-            self.scout = Some(Scout::send(&self.run.plan.topic, &self.run.leaders)?);
+            self.scout = Some(Scout::send(&self.run.plan.topic, &self.run.plan.access, &self.run.leaders)?);
         }
         Ok(())
     }

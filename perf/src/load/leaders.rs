@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
 use super::LoadError;
+use super::access::Access;
 use super::client::{self, Client, ClientError};
 use super::setup::{NOBODY, TopicView, look_at_topic};
 
@@ -131,13 +132,13 @@ pub(super) struct Scout(Receiver<Result<TopicView, ClientError>>);
 
 impl Scout {
     /// Asks on a thread of its own.
-    pub(super) fn send(topic: &str, leaders: &Leaders) -> std::io::Result<Scout> {
+    pub(super) fn send(topic: &str, access: &Access, leaders: &Leaders) -> std::io::Result<Scout> {
         let (tell, told) = sync_channel(1);
-        let (topic, addresses) = (topic.to_string(), leaders.addresses());
+        let (topic, access, addresses) = (topic.to_string(), access.clone(), leaders.addresses());
         std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
             std::thread::sleep(PAUSE);
             // A run that is over asks no more.
-            let _ = tell.send(look(&topic, &addresses));
+            let _ = tell.send(look(&topic, &access, &addresses));
         })?;
         Ok(Scout(told))
     }
@@ -149,8 +150,8 @@ impl Scout {
 }
 
 /// The leaders that take connections. Until a dead broker is declared dead, Metadata goes on naming it.
-fn look(topic: &str, addresses: &[String]) -> Result<TopicView, ClientError> {
-    let mut client = Client::connect_any(addresses)?;
+fn look(topic: &str, access: &Access, addresses: &[String]) -> Result<TopicView, ClientError> {
+    let mut client = Client::connect_any(addresses, access)?;
     let mut view = look_at_topic(&mut client, topic)?;
     let leads = |id: &i32| view.leaders.contains(id);
     let silent = |(id, address): &(&i32, &String)| leads(id) && client::connect(address, PATIENCE).is_err();

@@ -10,6 +10,9 @@
 //! | `interval` | what is measured: counts and latencies, by clock and stretch of time |
 //! | `recorder` | collects them, second by second; histograms are merged, never averaged |
 //! | `check` | lost, duplicate, reordered, corrupt |
+//! | `access` | how a client gets in: what it encrypts with, who it is |
+//! | `stream` | the bytes of a connection, in plain text or by TLS |
+//! | `login` | SASL as frames: the first login, and the next before it runs out |
 //! | `client` | blocking calls before and after the load: metadata, topics, offsets |
 //! | `socket` | one non-blocking connection: frames in, frames out |
 //! | `delay` | a longer way to the broker: half a round trip in each direction |
@@ -32,6 +35,7 @@
 //!   While a partition has no leader, 128 MiB of full batches wait besides.
 //! - All clocks are CLOCK_MONOTONIC nanoseconds of this machine, so that two processes on it agree.
 
+pub mod access;
 pub mod check;
 pub mod client;
 pub mod clock;
@@ -45,6 +49,7 @@ mod image;
 pub mod interval;
 mod keys;
 mod leaders;
+mod login;
 pub mod null;
 mod outcome;
 pub mod plan;
@@ -58,11 +63,13 @@ pub mod schedule;
 pub mod setup;
 mod socket;
 pub mod stamp;
+mod stream;
 mod touch;
 mod waiting;
 pub mod warm;
 
 pub use drive::run;
+pub use login::LoginError;
 pub use outcome::{Failover, Outcome, Phase, Progress};
 pub use prepare::{CALIBRATION, Setup};
 pub use producer::LATE_NS;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::access::Access;
 pub use super::keys::KeySpread;
 pub use super::schedule::{Arrivals, Stage};
 use super::stamp::STAMP_BYTES;
@@ -223,6 +224,8 @@ impl Sizes {
 pub struct Plan {
     /// Bootstrap addresses, `host:port`.
     pub brokers: Vec<String>,
+    /// How connections to them are made.
+    pub access: Access,
     /// The topic; made by the run.
     pub topic: String,
     /// Configs of the topic, under Kafka's names.

@@ -1,19 +1,18 @@
-//! One non-blocking connection: a frame out at a time, whole frames in.
+//! One non-blocking connection: a frame out at a time, whole frames in. It renews its login by itself.
 
-use std::io::{self, IoSlice};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::TcpStream;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
-
+use super::access::Access;
+use super::client::{self, Client, ClientError};
 use super::clock::now_ns;
 use super::delay::Delay;
 use super::image::Image;
-
-/// How long a connection may take to open.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+use super::login::{self, LoginError, Session};
+use super::stream::Stream;
 
 /// Receive buffers start at this size and double while a frame does not fit.
 const INBOX_BYTES_MIN: usize = 64 << 10;
@@ -38,6 +37,9 @@ pub enum SocketError {
     /// The broker hung up.
     #[error("the broker closed the connection")]
     Closed,
+    /// The login could not be renewed.
+    #[error(transparent)]
+    Login(#[from] LoginError),
     /// A response longer than anything that was asked for.
     #[error("the broker announced a frame of {got} bytes; at most {max} were asked for")]
     FrameTooLarge {
@@ -51,16 +53,19 @@ pub enum SocketError {
 impl SocketError {
     /// Whether the connection is gone, rather than the broker wrong.
     pub(super) fn is_end(&self) -> bool {
-        !matches!(self, SocketError::FrameTooLarge { .. })
+        matches!(self, SocketError::Io(_) | SocketError::Closed)
     }
 }
 
 /// A connection that never blocks.
 #[derive(Debug)]
 pub(super) struct Socket {
-    stream: TcpStream,
+    stream: Stream,
+    session: Option<Session>,
+    /// The request that waits while the login is renewed.
+    held: Option<Outgoing>,
     out: Outgoing,
-    /// Bytes of `out` that the kernel has taken; `None` when there is nothing to send.
+    /// Bytes of `out` that the stream has taken; `None` when there is nothing to send.
     sent: Option<usize>,
     inbox: Vec<u8>,
     start: usize,
@@ -70,13 +75,30 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Connects (blocking), then never blocks again. Frames above `frame_bytes_max` are refused.
-    pub(super) fn connect(address: SocketAddr, frame_bytes_max: usize) -> io::Result<Socket> {
-        let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(true)?;
+    /// Connects and logs in (blocking), then never blocks again. Frames above `frame_bytes_max` are refused.
+    pub(super) fn connect(
+        address: &str,
+        access: &Access,
+        frame_bytes_max: usize,
+    ) -> Result<Socket, ClientError> {
+        let parts = match access.sasl {
+            None => (client::open(address, access)?, None),
+            Some(_) => Client::connect(address, access)?.into_parts(),
+        };
+        Socket::of(parts, frame_bytes_max)
+            .map_err(|source| ClientError::Connect { address: address.to_owned(), source })
+    }
+
+    /// Takes over a connection on which nothing is under way.
+    pub(super) fn of(
+        (stream, session): (Stream, Option<Session>),
+        frame_bytes_max: usize,
+    ) -> io::Result<Socket> {
+        stream.tcp().set_nonblocking(true)?;
         Ok(Socket {
             stream,
+            session,
+            held: None,
             out: Outgoing::default(),
             sent: None,
             inbox: vec![0; INBOX_BYTES_MIN],
@@ -99,17 +121,17 @@ impl Socket {
     }
 
     pub(super) fn stream(&self) -> &TcpStream {
-        &self.stream
+        self.stream.tcp()
     }
 
     /// Whether the last frame is with the kernel, so that the next may come.
     pub(super) fn is_idle(&self) -> bool {
-        self.sent.is_none()
+        self.sent.is_none() && self.held.is_none()
     }
 
     /// Whether every frame is with the kernel.
     pub(super) fn has_sent_all(&self) -> bool {
-        self.sent.is_none() && !self.delay.is_leaving()
+        self.is_idle() && !self.delay.is_leaving()
     }
 
     /// Starts a frame; `fill` writes it over the last one's buffers.
@@ -124,6 +146,15 @@ impl Socket {
         self.out.head.clear();
         self.out.tail.clear();
         fill(&mut self.out);
+        if let Some(session) = self.session.as_mut().filter(|session| session.is_due()) {
+            let handshake = Outgoing { head: session.begin(), ..Outgoing::default() };
+            self.held = Some(std::mem::replace(&mut self.out, handshake));
+        }
+        self.start()
+    }
+
+    /// Sends `out`.
+    fn start(&mut self) -> Result<Option<Rc<Image>>, SocketError> {
         if self.delay.is_on() {
             self.delay.leave(now_ns(), std::mem::take(&mut self.out));
             return Ok(None);
@@ -145,6 +176,10 @@ impl Socket {
             let parts = [&self.out.head[..], body, &self.out.tail[..]];
             let total: usize = parts.iter().map(|p| p.len()).sum();
             if sent == total {
+                match self.stream.flush() {
+                    Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(None),
+                    flushed => flushed?,
+                }
                 self.sent = None;
                 return Ok(self.out.image.take());
             }
@@ -154,11 +189,11 @@ impl Socket {
                 skip -= from;
                 IoSlice::new(&part[from..])
             });
-            match rustix::io::writev(&self.stream, &slices) {
+            match self.stream.write_vectored(&slices) {
                 Ok(n) => self.sent = Some(sent + n),
-                Err(Errno::AGAIN) => return Ok(None),
-                Err(Errno::INTR) => {}
-                Err(e) => return Err(SocketError::Io(e.into())),
+                Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(None),
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) => return Err(e.into()),
             }
         }
         Ok(None)
@@ -182,18 +217,18 @@ impl Socket {
             self.make_room()?;
         }
         loop {
-            match recv(&self.stream, &mut self.inbox[self.end..], RecvFlags::empty()) {
-                Ok((0, _)) => return Err(SocketError::Closed),
-                Ok((n, _)) => {
+            match self.stream.read(&mut self.inbox[self.end..]) {
+                Ok(0) => return Err(SocketError::Closed),
+                Ok(n) => {
                     self.end += n;
                     if self.delay.is_on() {
                         self.delay.arrive(now_ns(), n);
                     }
                     return Ok(true);
                 }
-                Err(Errno::AGAIN) => return Ok(false),
-                Err(Errno::INTR) => {}
-                Err(e) => return Err(SocketError::Io(e.into())),
+                Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(false),
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) => return Err(e.into()),
             }
         }
     }
@@ -221,12 +256,29 @@ impl Socket {
         }
     }
 
-    /// The whole frame at the front, without its length field.
-    pub(super) fn frame(&self) -> Result<Option<&[u8]>, SocketError> {
+    /// The whole frame at the front, without its length field. Those of a login are answered here, and not shown.
+    pub(super) fn frame(&mut self) -> Result<Option<&[u8]>, SocketError> {
+        while self.held.is_some()
+            && let Some(frame) = self.front()?.map(|at| &self.inbox[at])
+            && frame.starts_with(&login::CORRELATION_ID.to_be_bytes())
+            && let Some(session) = &mut self.session
+        {
+            self.out = match session.step(frame)? {
+                Some(head) => Outgoing { head, ..Outgoing::default() },
+                None => self.held.take().expect("a request waits"),
+            };
+            self.drop_frame();
+            self.start()?;
+        }
+        Ok(self.front()?.map(|at| &self.inbox[at]))
+    }
+
+    /// Where that frame lies in the inbox.
+    fn front(&self) -> Result<Option<Range<usize>>, SocketError> {
         let Some(length) = self.frame_bytes()? else { return Ok(None) };
         let from = self.start + 4;
         let here = self.end - self.delay.hidden();
-        Ok((from + length <= here).then(|| &self.inbox[from..from + length]))
+        Ok((from + length <= here).then_some(from..from + length))
     }
 
     /// Drops the frame at the front.

@@ -50,7 +50,7 @@ pub(super) fn touch(
         if pending.is_empty() {
             continue;
         }
-        let mut client = Client::connect(run.leaders.address(node))?;
+        let mut client = Client::connect(run.leaders.address(node), &run.plan.access)?;
         while !pending.is_empty() && !stop.load(Ordering::Relaxed) {
             let mut refused = None;
             let mut again = Vec::new();

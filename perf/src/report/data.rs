@@ -205,6 +205,9 @@ pub struct LoadSettings {
     pub compression: String,
     /// Whether producers are idempotent.
     pub idempotence: bool,
+    /// `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`; `None` for plain text without a login.
+    #[serde(default)]
+    pub security: Option<String>,
     /// Seed of arrivals, sizes, keys and payloads.
     pub seed: u64,
 }

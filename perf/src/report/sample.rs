@@ -463,6 +463,7 @@ fn load() -> LoadSettings {
         acks: Acks::All,
         compression: "none".to_string(),
         idempotence: true,
+        security: None,
         seed: 7,
     }
 }

@@ -14,6 +14,7 @@ use wire::metadata;
 use super::peer::{Peer, Words};
 use crate::bench::child::Usage;
 use crate::exit::Precondition;
+use crate::load::access::Access;
 use crate::load::client::Client;
 use crate::process::{Scratch, end_within, last_words};
 
@@ -242,7 +243,7 @@ fn spawn_on(cpus: &[u32], command: &mut Command) -> anyhow::Result<Child> {
 
 /// Whether a broker there answers Metadata with at least one broker.
 fn answers(address: &str) -> bool {
-    let Ok(mut client) = Client::connect(address) else { return false };
+    let Ok(mut client) = Client::connect(address, &Access::default()) else { return false };
     let request = metadata::Request { topics: Some(Vec::new()), ..metadata::Request::default() };
     client.call::<_, metadata::Response<'_>>(&request).is_ok_and(|answer| !answer.brokers.is_empty())
 }

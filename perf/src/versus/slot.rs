@@ -108,6 +108,8 @@ impl Load<'_> {
             .args(self.arguments())
             .arg("--out")
             .arg(out)
+            // It is meant for the user's own brokers.
+            .env_remove(crate::security::CONFIG_VARIABLE)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)

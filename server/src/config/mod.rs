@@ -91,7 +91,7 @@ const PREFIX: &str = "RINGLOG_";
 const KAFKA_PREFIXES: [&str; 2] = ["KAFKA_CFG_", "KAFKA_"];
 
 /// Variables that begin with our prefix and belong to the tool, not to the broker.
-const NOT_OURS: &[&str] = &["RINGLOG_LOG", "RINGLOG_BROKERS"];
+const NOT_OURS: &[&str] = &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_COMMAND_CONFIG"];
 
 /// What a broker of Kafka listens on unless its file or its container's environment says otherwise.
 const KAFKA_LISTENERS: &str = "PLAINTEXT://:9092";

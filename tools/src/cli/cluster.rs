@@ -6,6 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use perf::load::client::{Client, ClientError, host_port};
+use perf::security::Profile;
 use uuid::Uuid;
 use wire::{
     ApiKey, ErrorCode, describe_log_dirs, find_coordinator, list_offsets, metadata, unregister_broker,
@@ -67,7 +68,7 @@ impl TopicInfo {
 
 /// The connections.
 pub(super) struct Cluster {
-    brokers: Brokers,
+    profile: Profile,
     first: Client,
     clients: HashMap<i32, Client>,
     addresses: BTreeMap<i32, String>,
@@ -88,10 +89,11 @@ pub(super) fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<S
 
 impl Cluster {
     /// Connects to the first broker that answers and learns of the others.
-    pub(super) fn connect(brokers: &Brokers) -> Result<Cluster, ClientError> {
-        let first = brokers.connect()?;
+    pub(super) fn connect(brokers: &Brokers) -> anyhow::Result<Cluster> {
+        let profile = brokers.profile()?;
+        let first = Client::connect_any(&profile.brokers, &profile.access)?;
         let mut cluster = Cluster {
-            brokers: brokers.clone(),
+            profile,
             first,
             clients: HashMap::new(),
             addresses: BTreeMap::new(),
@@ -124,7 +126,7 @@ impl Cluster {
         if !self.clients.contains_key(&node) {
             let address = self.addresses.get(&node);
             let unknown = || refused(format!("find broker {node}"), ErrorCode::LeaderNotAvailable, None);
-            let client = Client::connect(address.ok_or_else(unknown)?)?;
+            let client = Client::connect(address.ok_or_else(unknown)?, &self.profile.access)?;
             self.clients.insert(node, client);
         }
         Ok(self.clients.get_mut(&node).expect("it was just opened"))
@@ -145,9 +147,9 @@ impl Cluster {
     pub(super) fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<TopicInfo>, ClientError> {
         match self.ask_for_topics(names) {
             Err(e) if e.is_connection() => {
-                let mut known = self.brokers.clone();
-                known.brokers.extend(self.addresses.values().cloned());
-                self.first = known.connect()?;
+                let mut known = self.profile.brokers.clone();
+                known.extend(self.addresses.values().cloned());
+                self.first = Client::connect_any(&known, &self.profile.access)?;
                 self.ask_for_topics(names)
             }
             answer => answer,

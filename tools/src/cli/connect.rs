@@ -1,12 +1,18 @@
-//! What every command that talks to a broker shares: where the brokers are.
+//! What every command that talks to a broker shares: where the brokers are, and how to get in.
 
 use perf::address::broker_address;
-use perf::load::client::{Client, ClientError};
+use perf::security::{Profile, SecurityArgs};
+
+use super::exit::Usage;
+
+/// Where a broker listens that was told nothing.
+const DEFAULT: &str = "127.0.0.1:9092";
 
 /// Where the brokers are.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Brokers {
-    /// Brokers to talk to, comma-separated: the first that answers tells of the others; without a port, 9092
+    /// Brokers to talk to, comma-separated: the first that answers tells of the others; without a port, 9092 [default:
+    /// bootstrap.servers of --command-config, or 127.0.0.1:9092]
     #[arg(
         long,
         short,
@@ -16,15 +22,22 @@ pub(super) struct Brokers {
         visible_alias = "bootstrap-server",
         value_delimiter = ',',
         value_parser = broker_address,
-        env = "RINGLOG_BROKERS",
-        default_value = "127.0.0.1:9092"
+        env = "RINGLOG_BROKERS"
     )]
-    pub(super) brokers: Vec<String>,
+    brokers: Vec<String>,
+    #[command(flatten)]
+    security: SecurityArgs,
 }
 
 impl Brokers {
-    /// Connects to the first that answers.
-    pub(super) fn connect(&self) -> Result<Client, ClientError> {
-        Client::connect_any(&self.brokers)
+    /// The brokers, at least one, and what connections to them are made with.
+    pub(super) fn profile(&self) -> Result<Profile, Usage> {
+        let mut profile = self.security.read()?;
+        if !self.brokers.is_empty() {
+            profile.brokers.clone_from(&self.brokers);
+        } else if profile.brokers.is_empty() {
+            profile.brokers.push(DEFAULT.to_owned());
+        }
+        Ok(profile)
     }
 }

@@ -33,7 +33,7 @@ mod table;
 pub mod topic;
 pub mod txn;
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -42,6 +42,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use engine::config::topic as topic_settings;
 use perf::bench::{self, Bench, Settings};
 use perf::report::command::{self as report, ReportArgs};
+use perf::security::{self, secrets};
 use signal_hook::consts::SIGPIPE;
 use tracing_subscriber::EnvFilter;
 
@@ -165,7 +166,15 @@ impl Command {
 
 /// Parses the command line and runs what it asks for.
 pub fn main() -> ExitCode {
+    if std::env::args_os().collect::<Vec<_>>().windows(2).any(|words| words == ["-X", "help"]) {
+        // A reader that has gone has seen enough.
+        let _ = std::io::stdout().write_all(security::help().as_bytes());
+        return ExitCode::SUCCESS;
+    }
     let cli = Cli::parse();
+    if let Err(error) = secrets::leave_process_list(&[]) {
+        eprintln!("ringlog: a secret stays in the process list ({error}); write ${{env:NAME}} in its place");
+    }
     match log_filter() {
         Ok(filter) => start_log(cli.log_format, filter),
         Err(error) => {

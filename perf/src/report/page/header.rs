@@ -49,7 +49,7 @@ fn badge_class(verdict: Verdict) -> &'static str {
 fn load_words(document: &Document) -> String {
     let load = &document.load;
     format!(
-        "{} · {} records in {} batches, {} · {} · {} · {}{}",
+        "{} · {} records in {} batches, {} · {} · {} · {}{}{}",
         load.arrivals.label(),
         units::bytes(load.record_bytes),
         units::bytes(load.batch_bytes),
@@ -57,6 +57,7 @@ fn load_words(document: &Document) -> String {
         plural(load.partitions, "partition"),
         plural(load.producers, "producer"),
         plural(load.consumers, "consumer"),
+        load.security.as_ref().map(|protocol| format!(" · {protocol}")).unwrap_or_default(),
         if load.rtt_ms > 0.0 {
             format!(" · {} ms added to each round trip", load.rtt_ms)
         } else {

@@ -9,6 +9,7 @@ mod lag;
 mod produce;
 mod reference;
 mod reset;
+mod secured;
 mod topic;
 mod txn;
 

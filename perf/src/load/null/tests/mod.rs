@@ -68,6 +68,7 @@ const STALL: Duration = Duration::from_secs(1);
 fn plan(broker: &NullBroker) -> Plan {
     Plan {
         brokers: vec![broker.address()],
+        access: Default::default(),
         topic: "load".to_string(),
         topic_configs: Vec::new(),
         partitions: 3,

@@ -1,0 +1,174 @@
+//! The bytes of one connection, in plain text or by TLS. It blocks if its socket does.
+
+use std::io::{self, BufRead, BufReader, IoSlice, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use auth::rustls::pki_types::ServerName;
+use auth::rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+
+/// Encrypted bytes in one system call, either way. By itself rustls reads 4 KiB at a time; much more than this would
+/// leave the core's cache between the cipher and the kernel.
+const CALL_BYTES: usize = 128 << 10;
+
+/// A connection. What is written has reached the kernel only once [`Write::flush`] succeeds.
+#[derive(Debug)]
+pub(super) enum Stream {
+    Plain(TcpStream),
+    Tls(Box<Tls>),
+}
+
+#[derive(Debug)]
+pub(super) struct Tls {
+    session: ClientConnection,
+    tcp: BufReader<TcpStream>,
+}
+
+impl Stream {
+    /// Shakes hands, on a socket that blocks, with the broker that was called as `HOST:PORT`.
+    pub(super) fn tls(tcp: TcpStream, config: Arc<ClientConfig>, address: &str) -> io::Result<Stream> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+        session.set_buffer_limit(Some(CALL_BYTES));
+        while session.is_handshaking() {
+            session.complete_io(&mut NoSignal(&tcp))?;
+        }
+        Ok(Stream::Tls(Box::new(Tls { session, tcp: BufReader::with_capacity(CALL_BYTES, tcp) })))
+    }
+
+    pub(super) fn tcp(&self) -> &TcpStream {
+        match self {
+            Stream::Plain(tcp) => tcp,
+            Stream::Tls(tls) => tls.tcp.get_ref(),
+        }
+    }
+}
+
+impl Tls {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let mut taken = 0;
+        loop {
+            match self.session.reader().read(&mut into[taken..]) {
+                Ok(0) => return Ok(taken),
+                Ok(bytes) => taken += bytes,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                Err(e) => return Err(e),
+            }
+            // The kernel is asked only with empty hands: it might block. Frames tell their length, so an end without
+            // close_notify hides nothing.
+            let has_enough = taken == into.len() || (taken > 0 && self.tcp.buffer().is_empty());
+            if has_enough || self.tcp.fill_buf()?.is_empty() {
+                return Ok(taken);
+            }
+            self.session.read_tls(&mut self.tcp)?;
+            self.session.process_new_packets().map_err(io::Error::other)?;
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        while self.session.wants_write() {
+            match self.session.write_tls(&mut NoSignal(self.tcp.get_ref())) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Tls {
+    fn drop(&mut self) {
+        // Brokers log an end without it as a fault. It is not worth waiting for.
+        self.session.send_close_notify();
+        let _ = self.tcp.get_ref().set_nonblocking(true).and_then(|()| self.flush());
+    }
+}
+
+impl Read for Stream {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Stream::Plain(tcp) => tcp.read(into),
+            Stream::Tls(tls) => tls.read(into),
+        }
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Stream::Plain(tcp) => tcp.write(bytes),
+            Stream::Tls(_) => self.write_vectored(&[IoSlice::new(bytes)]),
+        }
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            Stream::Plain(tcp) => tcp.write_vectored(parts),
+            Stream::Tls(tls) => tls.flush().and_then(|()| tls.session.writer().write_vectored(parts)),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self {
+            Stream::Plain(_) => Ok(()),
+            Stream::Tls(tls) => tls.flush(),
+        }
+    }
+}
+
+/// A socket for rustls, whose vectored writes would raise SIGPIPE. That ends a command without a word, as if its output
+/// had lost its reader.
+struct NoSignal<'a>(&'a TcpStream);
+
+impl Read for NoSignal<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into)
+    }
+}
+
+impl Write for NoSignal<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        Ok(sendmsg(self.0, parts, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Whether the other end hung up.
+pub(super) fn is_hang_up(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
+}
+
+/// What TLS itself objects to, with the way out; `None` for an error of the network.
+pub(super) fn objection(error: &io::Error) -> Option<String> {
+    use AlertDescription::{
+        BadCertificate, CertificateRequired, CertificateUnknown, DecryptError, UnknownCA,
+    };
+    use CertificateError::{Expired, ExpiredContext, NotValidForName, NotValidForNameContext};
+    let error = error.get_ref()?.downcast_ref::<Error>()?;
+    let way_out = match error {
+        Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
+            "; call it by a name in its certificate, or use -X ssl.endpoint.identification.algorithm=none"
+        }
+        Error::InvalidCertificate(Expired | ExpiredContext { .. }) => "",
+        Error::InvalidCertificate(_) => "; name the authority that signed it with -X ssl.ca.location=FILE",
+        Error::AlertReceived(
+            CertificateRequired | BadCertificate | CertificateUnknown | UnknownCA | DecryptError,
+        ) => {
+            "; it wants a client certificate that it trusts: -X ssl.certificate.location=FILE -X ssl.key.location=FILE"
+        }
+        Error::InvalidMessage(_) => "; this port does not seem to speak TLS",
+        _ => "",
+    };
+    Some(format!("TLS failed: {error}{way_out}"))
+}

@@ -1,0 +1,124 @@
+//! TLS and SASL as people say them: `--command-config FILE` and `-X NAME=VALUE`.
+//!
+//! | file | what |
+//! |---|---|
+//! | `names` | each setting under the names of Java, librdkafka and rpk |
+//! | `settings` | flags and files → values |
+//! | `secrets` | values that lie elsewhere; secrets out of the process list and of reports |
+//! | `tls` | values → whom to trust, and what to show |
+//! | `sasl` | values → mechanism and credentials |
+//!
+//! Invariants: no error and no `Debug` quotes a secret; what asks for protection and cannot be honoured is refused.
+
+mod names;
+mod sasl;
+pub mod secrets;
+mod settings;
+mod tls;
+
+use std::fmt;
+use std::path::PathBuf;
+
+use anyhow::bail;
+
+use crate::address::broker_address;
+use crate::exit::Usage;
+use crate::load::access::Access;
+use names::Key;
+use settings::Settings;
+
+/// The variable that stands for `--command-config`.
+pub const CONFIG_VARIABLE: &str = "RINGLOG_COMMAND_CONFIG";
+
+/// The flags of every command that talks to a broker.
+#[derive(clap::Args, Clone, Default)]
+pub struct SecurityArgs {
+    /// TLS and SASL from a property file of Kafka's tools or of librdkafka
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Security",
+        value_name = "FILE",
+        env = CONFIG_VARIABLE,
+        aliases = ["producer.config", "consumer.config"]
+    )]
+    pub command_config: Option<PathBuf>,
+    /// One such setting, under the name of Java, librdkafka or rpk; may be repeated. A value may be ${env:NAME} or
+    /// ${file:PATH}. `-X help` lists the names
+    #[arg(
+        short = 'X',
+        long = "command-property",
+        global = true,
+        help_heading = "Security",
+        value_name = "NAME=VALUE"
+    )]
+    pub properties: Vec<String>,
+}
+
+impl fmt::Debug for SecurityArgs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SecurityArgs").field("command_config", &self.command_config).finish_non_exhaustive()
+    }
+}
+
+/// What the settings come to.
+#[derive(Clone, Debug)]
+pub struct Profile {
+    /// How connections are made.
+    pub access: Access,
+    /// `bootstrap.servers`, each as `HOST:PORT`; empty if it is not set.
+    pub brokers: Vec<String>,
+}
+
+impl SecurityArgs {
+    /// Whether there is a file or a setting.
+    #[must_use]
+    pub fn is_given(&self) -> bool {
+        self.command_config.is_some() || !self.properties.is_empty()
+    }
+
+    /// Reads the file, and the keys and secrets that are named.
+    ///
+    /// # Errors
+    /// A setting that is unknown, cannot be honoured, or names what cannot be read.
+    pub fn read(&self) -> Result<Profile, Usage> {
+        let settings = Settings::read(self.command_config.as_deref(), &self.properties);
+        settings.and_then(|settings| profile(&settings)).map_err(Usage::because)
+    }
+}
+
+/// What `-X help` prints: a line for each setting.
+#[must_use]
+pub fn help() -> String {
+    names::ALL.iter().map(|(_, names, about)| format!("{}\n    {about}\n", names.join(", "))).collect()
+}
+
+fn profile(settings: &Settings) -> anyhow::Result<Profile> {
+    let enabled = settings.switch(Key::TlsEnabled)?;
+    let (encrypts, logs_in) = match settings.get(Key::Protocol).map(str::to_ascii_uppercase).as_deref() {
+        // As rpk has it: who names an authority or a user means to use them.
+        None => (enabled.unwrap_or(tls::is_implied(settings)), sasl::is_implied(settings)),
+        Some("PLAINTEXT") => (false, false),
+        Some("SSL") => (true, false),
+        Some("SASL_PLAINTEXT") => (false, true),
+        Some("SASL_SSL") => (true, true),
+        Some(_) => bail!("security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"),
+    };
+    if enabled.is_some_and(|enabled| enabled != encrypts) {
+        bail!("tls.enabled and security.protocol contradict each other; keep one");
+    }
+    let client_id = settings.get(Key::ClientId).map(str::to_owned);
+    if client_id.as_ref().is_some_and(|id| i16::try_from(id.len()).is_err()) {
+        bail!("client.id is longer than {} bytes", i16::MAX);
+    }
+    let access = Access {
+        tls: encrypts.then(|| tls::config(settings)).transpose()?,
+        sasl: logs_in.then(|| sasl::login(settings)).transpose()?,
+        client_id,
+    };
+    // Files of hosted brokers repeat the protocol in front of each address.
+    let scheme = format!("{}://", access.protocol());
+    let address = |text: &String| broker_address(text.strip_prefix(&scheme).unwrap_or(text));
+    let brokers: Result<_, _> = settings.list(Key::Brokers).iter().map(address).collect();
+    Ok(Profile { access, brokers: brokers.map_err(|why| anyhow::anyhow!("bootstrap.servers: {why}"))? })
+}

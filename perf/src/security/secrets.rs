@@ -1,0 +1,114 @@
+//! Values that lie elsewhere, and secrets kept out of the process list and of reports.
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, anyhow};
+use java_properties::PropertiesIter;
+
+use super::names::is_secret;
+use crate::text;
+
+/// More than any file of settings has, bytes.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// How the variables begin that [`leave_process_list`] moves secrets to. Brokers take `RINGLOG_…` for their settings.
+const MOVED: &str = "HIDDEN_ARGUMENT_";
+
+/// The settings in a Java property file, in its order.
+pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
+    let text = text::read(path, FILE_BYTES_MAX)?;
+    let mut found = Vec::new();
+    PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
+        .read_into(|name, value| found.push((name, value.trim().to_owned())))
+        // Its own words may quote the line.
+        .map_err(|e| anyhow!("line {} of {} is no property", e.line_number().unwrap_or(1), path.display()))?;
+    Ok(found)
+}
+
+/// A value with its references replaced: `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` as Kafka's config
+/// providers have them, and `${file:PATH}` for a whole file without its last line end. Other text stays.
+///
+/// # Errors
+/// A variable, file or key that is not there.
+pub fn resolve(value: &str) -> anyhow::Result<String> {
+    // What was moved is what the user typed, and may have references of its own.
+    let moved = reference(value).filter(|(_, name)| name.starts_with(MOVED));
+    let moved = moved.map(|(provider, name)| look_up(provider, name)).transpose()?;
+    let (mut out, mut rest) = (String::new(), moved.as_deref().unwrap_or(value));
+    while let Some(end) = rest.find('}') {
+        let (piece, behind) = rest.split_at(end + 1);
+        let (before, last) = piece.split_at(piece.rfind("${").unwrap_or(0));
+        match reference(last) {
+            Some((provider, place)) => out.extend([before, &look_up(provider, place)?]),
+            None => out.push_str(piece),
+        }
+        rest = behind;
+    }
+    Ok(out + rest)
+}
+
+/// Provider and place, if the text is one reference and nothing else.
+fn reference(text: &str) -> Option<(&str, &str)> {
+    let (provider, place) = text.strip_prefix("${")?.strip_suffix('}')?.split_once(':')?;
+    (["env", "file", "dir"].contains(&provider) && !place.contains('}')).then_some((provider, place))
+}
+
+fn look_up(provider: &str, place: &str) -> anyhow::Result<String> {
+    let whole = |path: &Path| {
+        text::read(path, FILE_BYTES_MAX).map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
+    };
+    match (provider, place.rsplit_once(':')) {
+        ("env", _) => std::env::var(place).map_err(|_| anyhow!("the variable {place} is not set")),
+        ("dir", Some((folder, file))) => whole(&Path::new(folder).join(file)),
+        (_, Some((path, key))) => {
+            let found = properties(Path::new(path))?.into_iter().rfind(|(name, _)| name == key);
+            found.map(|(_, value)| value).with_context(|| format!("{path} has no {key}"))
+        }
+        (_, None) => whole(Path::new(place)),
+    }
+}
+
+/// Where the secret begins in `NAME=VALUE`, which may have its flag in front.
+fn secret_at(word: &str) -> Option<usize> {
+    let at = word.match_indices('=').take(2).find(|(at, _)| is_secret(&word[..*at]))?.0 + 1;
+    reference(&word[at..]).is_none().then_some(at)
+}
+
+/// A word of a command line as a report may have it.
+#[must_use]
+pub fn redacted(word: &str) -> String {
+    secret_at(word).map_or_else(|| word.to_owned(), |at| format!("{}[hidden]", &word[..at]))
+}
+
+/// If the command line has secrets, starts this program again in this process, with them in its environment, which other
+/// users cannot read. Secrets are those of `-X`, and the values of `password_flags`. Returns if there are none.
+///
+/// # Errors
+/// The program cannot be started again.
+pub fn leave_process_list(password_flags: &[&str]) -> std::io::Result<()> {
+    let mut words: Vec<OsString> = std::env::args_os().collect();
+    let mut moved = Vec::new();
+    for index in 1..words.len() {
+        let Some(word) = words[index].to_str() else { continue };
+        let value_at = |flag: &&str| match word.strip_prefix(flag) {
+            _ if words[index - 1] == **flag => Some(0),
+            Some(rest) if rest.starts_with('=') => Some(flag.len() + 1),
+            Some(rest) if !rest.is_empty() && !flag.starts_with("--") => Some(flag.len()),
+            _ => None,
+        };
+        let setting = ["-X", "--command-property"].iter().find_map(value_at).and_then(|_| secret_at(word));
+        let password =
+            password_flags.iter().find_map(value_at).filter(|at| reference(&word[*at..]).is_none());
+        if let Some(at) = setting.or(password) {
+            moved.push((format!("{MOVED}{index}"), word[at..].to_owned()));
+            words[index] = format!("{}${{env:{MOVED}{index}}}", &word[..at]).into();
+        }
+    }
+    if moved.is_empty() {
+        return Ok(());
+    }
+    Err(Command::new(std::env::current_exe()?).arg0(&words[0]).args(&words[1..]).envs(moved).exec())
+}

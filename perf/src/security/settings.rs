@@ -1,0 +1,77 @@
+//! From flags and a file to values: `-X` wins over the file, and a later one over an earlier one.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, bail};
+
+use super::names::{self, Key};
+use super::secrets;
+
+/// Each setting that was given: under which name, and its value.
+pub(super) struct Settings(BTreeMap<Key, (String, String)>);
+
+impl Settings {
+    pub(super) fn read(file: Option<&Path>, flags: &[String]) -> anyhow::Result<Settings> {
+        let mut given = BTreeMap::new();
+        // A file is shared with other clients and has their settings too.
+        for (name, value) in file.map(secrets::properties).transpose()?.unwrap_or_default() {
+            match (names::key(&name), names::nearest(&name)) {
+                (Some(key), _) => drop(given.insert(key, (name, value))),
+                // Passed over, these would leave a connection less safe than its owner thinks.
+                (None, Some(meant @ ("security.protocol" | "tls.enabled"))) => {
+                    bail!("there is no setting {name}; did you mean {meant}?")
+                }
+                _ if name == "ssl.crl.location" => {
+                    bail!("{name}: revocation lists are not checked here; drop it")
+                }
+                _ => {}
+            }
+        }
+        for flag in flags {
+            let (name, value) =
+                flag.split_once('=').context("-X takes NAME=VALUE; `-X help` lists the names")?;
+            let name = name.trim();
+            match (names::key(name), names::nearest(name)) {
+                (Some(key), _) => drop(given.insert(key, (name.to_owned(), value.to_owned()))),
+                _ if names::NEEDLESS.contains(&name) => {}
+                (None, Some(meant)) => bail!("there is no setting {name}; did you mean {meant}?"),
+                (None, None) => bail!("there is no setting {name}; `-X help` lists the names"),
+            }
+        }
+        for (name, value) in given.values_mut() {
+            *value = secrets::resolve(value).with_context(|| name.clone())?;
+        }
+        Ok(Settings(given))
+    }
+
+    /// Its value, be it empty.
+    pub(super) fn given(&self, key: Key) -> Option<&str> {
+        self.0.get(&key).map(|(_, value)| value.as_str())
+    }
+
+    /// Its value; an empty one takes back what the file says.
+    pub(super) fn get(&self, key: Key) -> Option<&str> {
+        self.given(key).filter(|value| !value.is_empty())
+    }
+
+    /// What the user called it.
+    pub(super) fn name(&self, key: Key) -> String {
+        self.0.get(&key).map(|(name, _)| name.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn has_any(&self, keys: &[Key]) -> bool {
+        keys.iter().any(|key| self.get(*key).is_some())
+    }
+
+    /// Its comma-separated items.
+    pub(super) fn list(&self, key: Key) -> Vec<String> {
+        let items = self.get(key).unwrap_or_default().split(',').map(str::trim);
+        items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    }
+
+    pub(super) fn switch(&self, key: Key) -> anyhow::Result<Option<bool>> {
+        let value = self.get(key).map(|value| value.to_ascii_lowercase().parse());
+        value.transpose().with_context(|| self.name(key))
+    }
+}

@@ -1,0 +1,90 @@
+//! From settings to TLS: whom a client trusts, and what it shows.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, bail, ensure};
+use auth::keys::{self, FILE_BYTES_MAX, Identity};
+use auth::rustls::ClientConfig;
+use auth::rustls::pki_types::CertificateDer;
+use auth::tls::{Ciphers, ClientSide};
+
+use super::names::Key;
+use super::settings::Settings;
+
+/// Whether something is set that makes sense with TLS alone.
+pub(super) fn is_implied(settings: &Settings) -> bool {
+    settings.has_any(&[Key::TrustFile, Key::TrustText, Key::Verifies, Key::SkipsVerifying, Key::StoreFile])
+        || settings.has_any(&[Key::CertificateFile, Key::CertificateText, Key::PrivateFile, Key::PrivateText])
+}
+
+pub(super) fn config(settings: &Settings) -> anyhow::Result<Arc<ClientConfig>> {
+    if settings.switch(Key::Verifies)? == Some(false) || settings.switch(Key::SkipsVerifying)? == Some(true) {
+        bail!(
+            "certificates are always verified; trust the broker's own with -X ssl.ca.location=FILE, and under any name \
+             with -X ssl.endpoint.identification.algorithm=none"
+        );
+    }
+    let checks_names = match settings.given(Key::Identification).map(str::to_ascii_lowercase).as_deref() {
+        None | Some("https") => true,
+        Some("" | "none") => false,
+        Some(_) => bail!("ssl.endpoint.identification.algorithm must be https, none or empty"),
+    };
+    let ciphers = Ciphers { versions: settings.list(Key::Versions), suites: settings.list(Key::Suites) };
+    Ok(ClientSide { identity: identity(settings)?, trusted: trusted(settings)?, checks_names, ciphers }
+        .build()?)
+}
+
+fn trusted(settings: &Settings) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+    let of = |bytes: &[u8], key| {
+        keys::certificates(bytes, settings.get(Key::TrustPassword)).with_context(|| settings.name(key))
+    };
+    let found = match (settings.get(Key::TrustFile), settings.get(Key::TrustText)) {
+        // `probe` is librdkafka's word for the system's.
+        (None | Some("probe"), None) => rustls_native_certs::load_native_certs().certs,
+        (Some(path), _) if Path::new(path).is_dir() => {
+            rustls_native_certs::load_certs_from_paths(None, Some(Path::new(path))).certs
+        }
+        (Some(path), _) => of(&read(path)?, Key::TrustFile)?,
+        (None, Some(text)) => of(&in_lines(text), Key::TrustText)?,
+    };
+    ensure!(!found.is_empty(), "no certificate authority was found; name one with -X ssl.ca.location=FILE");
+    Ok(found)
+}
+
+fn identity(settings: &Settings) -> anyhow::Result<Option<Identity>> {
+    let pem = |file, text| settings.get(file).map(read).or_else(|| settings.get(text).map(in_lines).map(Ok));
+    let parts = [pem(Key::PrivateFile, Key::PrivateText), pem(Key::CertificateFile, Key::CertificateText)];
+    let parts: Vec<Vec<u8>> = parts.into_iter().flatten().collect::<anyhow::Result<_>>()?;
+    let bytes = match settings.get(Key::StoreFile) {
+        _ if !parts.is_empty() => parts.join(&b'\n'),
+        Some(path) => read(path)?,
+        None => return Ok(None),
+    };
+    let found =
+        keys::identities(&bytes, settings.get(Key::StorePassword), settings.get(Key::PrivatePassword));
+    Ok(found.context("the client's key and certificate")?.into_iter().next())
+}
+
+fn read(path: &str) -> anyhow::Result<Vec<u8>> {
+    // The error below would quote a private key.
+    ensure!(
+        !path.contains("-----BEGIN"),
+        "PEM text stands where a file is to be named; `-X help` lists the names for text"
+    );
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
+    read.with_context(|| format!("cannot read {path}"))?;
+    Ok(bytes)
+}
+
+/// PEM text with its line ends, which a property file's continued lines have lost.
+fn in_lines(text: &str) -> Vec<u8> {
+    let line = |(index, part): (usize, &str)| match index % 2 {
+        0 => part.split_whitespace().flat_map(|word| [word, "\n"]).collect(),
+        _ => format!("-----{part}-----\n"),
+    };
+    text.split("-----").enumerate().map(line).collect::<String>().into_bytes()
+}
