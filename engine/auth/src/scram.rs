@@ -53,7 +53,9 @@ impl Hash {
         hmac::sign(&hmac::Key::new(self.hmac(), key), text).as_ref().to_vec()
     }
 
-    fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+    /// A password as tools send it to a broker that is to keep it (`SaltedPassword`, KIP-554).
+    #[must_use]
+    pub fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let algorithm = match self {
             Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
             Hash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,

@@ -1,6 +1,7 @@
 //! A cluster as its administrator sees it: topics and leaders, and a connection to each broker that is
 //! opened when it is first needed. Any broker that speaks Kafka's protocol will do.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -87,6 +88,15 @@ pub(super) fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<S
     ClientError::Refused { what: what.into(), code, detail }
 }
 
+/// The same if the code is an error.
+pub(super) fn granted(
+    what: impl Into<String>,
+    code: ErrorCode,
+    detail: Option<Cow<'_, str>>,
+) -> Result<(), ClientError> {
+    if code.is_err() { Err(refused(what, code, detail.map(Cow::into_owned))) } else { Ok(()) }
+}
+
 impl Cluster {
     /// Connects to the first broker that answers and learns of the others.
     pub(super) fn connect(brokers: &Brokers) -> anyhow::Result<Cluster> {
@@ -171,11 +181,11 @@ impl Cluster {
             return Err(refused("learn of the topics", answer.error_code, None));
         }
         let member = |b: metadata::Broker<'_>| {
-            let rack = b.rack.map(std::borrow::Cow::into_owned);
+            let rack = b.rack.map(Cow::into_owned);
             (b.node_id, BrokerInfo { host: b.host.into_owned(), port: b.port, rack })
         };
         let members: BTreeMap<i32, BrokerInfo> = answer.brokers.into_iter().map(member).collect();
-        let (id, controller) = (answer.cluster_id.map(std::borrow::Cow::into_owned), answer.controller_id);
+        let (id, controller) = (answer.cluster_id.map(Cow::into_owned), answer.controller_id);
         let partition = |p: metadata::Partition| PartitionInfo {
             index: p.partition_index,
             leader: p.leader_id,
@@ -246,7 +256,7 @@ impl Cluster {
         let request = unregister_broker::Request { broker_id: node };
         let answer: unregister_broker::Response<'_> = self.first.call(&request)?;
         if answer.error_code.is_err() {
-            let detail = answer.error_message.map(std::borrow::Cow::into_owned);
+            let detail = answer.error_message.map(Cow::into_owned);
             return Err(refused(format!("remove broker {node}"), answer.error_code, detail));
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! Results go to standard output, everything else to standard error, so that output can be piped.
 //! Errors are one sentence with the way out; their codes are in [`exit`].
 
+pub mod acl;
 pub mod broker;
 pub mod clock;
 mod cluster;
@@ -24,6 +25,7 @@ mod pattern;
 mod placement;
 pub mod produce;
 mod quorum;
+pub mod quota;
 mod reassign;
 pub mod reference;
 pub mod serve;
@@ -32,6 +34,7 @@ mod status;
 mod table;
 pub mod topic;
 pub mod txn;
+pub mod user;
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -124,6 +127,15 @@ pub enum Command {
     /// List, describe, set and delete settings of topics and brokers
     #[command(alias = "configs")]
     Config(config::ConfigArgs),
+    /// Create, list, update and delete users who log in by SCRAM
+    #[command(alias = "users")]
+    User(user::UserArgs),
+    /// Create, list and delete ACLs: who may do what
+    #[command(alias = "acls")]
+    Acl(Box<acl::AclArgs>),
+    /// List, set and delete quotas of users, client ids and addresses
+    #[command(alias = "quotas")]
+    Quota(quota::QuotaArgs),
     /// Send standard input to a topic, line by line
     Produce(produce::ProduceArgs),
     /// Print a topic's records
@@ -155,6 +167,9 @@ impl Command {
                 | Command::Group(_)
                 | Command::Txn(_)
                 | Command::Config(_)
+                | Command::User(_)
+                | Command::Acl(_)
+                | Command::Quota(_)
                 | Command::Clock(_)
                 | Command::Report(_)
                 | Command::Doctor(_)
@@ -172,7 +187,9 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let cli = Cli::parse();
-    if let Err(error) = secrets::leave_process_list(&[]) {
+    let password_flags =
+        if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
+    if let Err(error) = secrets::leave_process_list(password_flags) {
         eprintln!("ringlog: a secret stays in the process list ({error}); write ${{env:NAME}} in its place");
     }
     match log_filter() {
@@ -211,6 +228,9 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         Some(Command::Group(args)) => group::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Txn(args)) => txn::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Config(args)) => config::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::User(args)) => user::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::Acl(args)) => acl::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::Quota(args)) => quota::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Produce(args)) => produce::run(&args).map(ExitCode::from),
         Some(Command::Consume(args)) => consume::run(&args).map(ExitCode::from),
         Some(Command::Clock(args)) => clock::run(&args).map(|()| ExitCode::SUCCESS),

@@ -1,0 +1,93 @@
+//! An entry or a filter as requests have it, and the words for its numbers.
+
+use serde_json::Value;
+
+/// In a filter, of each kind of number: whichever.
+pub(super) const ANY: i8 = 1;
+pub(super) const DENY: i8 = 2;
+pub(super) const ALLOW: i8 = 3;
+
+/// Kafka's words in the order of their numbers, from [`ANY`] on.
+pub(super) struct Words(&'static [&'static str]);
+
+const RESOURCES: Words =
+    Words(&["ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"]);
+const PERMISSIONS: Words = Words(&["ANY", "DENY", "ALLOW"]);
+pub(super) const PATTERNS: Words = Words(&["ANY", "MATCH", "LITERAL", "PREFIXED"]);
+pub(super) const OPERATIONS: Words = Words(&[
+    "ANY",
+    "ALL",
+    "READ",
+    "WRITE",
+    "CREATE",
+    "DELETE",
+    "ALTER",
+    "DESCRIBE",
+    "CLUSTER_ACTION",
+    "DESCRIBE_CONFIGS",
+    "ALTER_CONFIGS",
+    "IDEMPOTENT_WRITE",
+    "CREATE_TOKENS",
+    "DESCRIBE_TOKENS",
+    "TWO_PHASE_COMMIT",
+]);
+
+impl Words {
+    /// The number of `DescribeConfigs`, `describe_configs` or `describe-configs`.
+    pub(super) fn code(&self, text: &str) -> Result<i8, String> {
+        let bare = |word: &str| word.replace(['_', '-'], "").to_ascii_lowercase();
+        let found = (ANY..).zip(self.0).find(|(_, word)| bare(word) == bare(text));
+        found
+            .map(|(code, _)| code)
+            .ok_or_else(|| format!("write one of {}", self.0.join(", ").to_lowercase()))
+    }
+
+    /// A number that only a newer broker knows stays a number.
+    fn word(&self, code: i8) -> String {
+        let found = (ANY..).zip(self.0).find(|(of, _)| *of == code);
+        found.map_or_else(|| code.to_string(), |(_, word)| (*word).to_owned())
+    }
+}
+
+/// Of [`Entry::as_row`].
+pub(super) const HEADS: [&str; 7] =
+    ["PRINCIPAL", "HOST", "RESOURCE", "NAME", "PATTERN", "OPERATION", "PERMISSION"];
+
+/// An entry; with `None` or [`ANY`] in it, a filter.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Entry {
+    pub(super) principal: Option<String>,
+    pub(super) host: Option<String>,
+    pub(super) resource: i8,
+    pub(super) name: Option<String>,
+    pub(super) pattern: i8,
+    pub(super) operation: i8,
+    pub(super) permission: i8,
+}
+
+impl Entry {
+    pub(super) fn as_row(&self) -> Vec<String> {
+        vec![
+            self.principal.clone().unwrap_or_default(),
+            self.host.clone().unwrap_or_default(),
+            RESOURCES.word(self.resource),
+            self.name.clone().unwrap_or_default(),
+            PATTERNS.word(self.pattern),
+            OPERATIONS.word(self.operation),
+            PERMISSIONS.word(self.permission),
+        ]
+    }
+
+    pub(super) fn as_json(&self) -> Value {
+        let keys = [
+            "principal",
+            "host",
+            "resource_type",
+            "resource_name",
+            "pattern_type",
+            "operation",
+            "permission",
+        ];
+        keys.into_iter().zip(self.as_row()).collect()
+    }
+}

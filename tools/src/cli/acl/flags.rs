@@ -1,0 +1,197 @@
+//! Which entries the flags stand for: every principal and host with every resource and operation.
+
+use std::collections::BTreeSet;
+
+use engine::metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
+
+use super::entry::{ALLOW, ANY, DENY, Entry, OPERATIONS, PATTERNS};
+use crate::cli::exit::Usage;
+
+/// Whose entries, and for what. Principals are not split at commas: names from certificates have them.
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct Flags {
+    /// Who is allowed: NAME, User:NAME, or * for everybody; may be repeated
+    #[arg(long, value_name = "PRINCIPAL")]
+    allow_principal: Vec<String>,
+    /// From which addresses [default: all]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    allow_host: Vec<String>,
+    /// Who is denied, whatever allows it; may be repeated
+    #[arg(long, value_name = "PRINCIPAL")]
+    deny_principal: Vec<String>,
+    /// From which addresses [default: all]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    deny_host: Vec<String>,
+    /// To list or delete: whose entries, allowing or denying
+    #[arg(long)]
+    principal: Vec<String>,
+    /// Topics; * is all
+    #[arg(long, short, value_delimiter = ',')]
+    topic: Vec<String>,
+    /// A group; may be repeated
+    #[arg(long, short)]
+    group: Vec<String>,
+    /// The cluster itself
+    #[arg(long)]
+    cluster: bool,
+    /// A transactional id; may be repeated
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
+    /// A delegation token; may be repeated
+    #[arg(long, value_name = "ID")]
+    delegation_token: Vec<String>,
+    /// A user for whom tokens are made; may be repeated
+    #[arg(long, value_name = "PRINCIPAL")]
+    user_principal: Vec<String>,
+    /// How names are meant: literal or prefixed; to list or delete also any, or match for all entries that apply to the
+    /// name [default: literal where a resource is named, else any]
+    #[arg(long, visible_alias = "pattern", value_name = "TYPE", value_parser = |text: &str| PATTERNS.code(text))]
+    resource_pattern_type: Option<i8>,
+    /// all, read, write, create, delete, alter, describe, describe-configs, alter-configs, …; comma-separated
+    #[arg(long, value_delimiter = ',', value_parser = |text: &str| OPERATIONS.code(text))]
+    operation: Vec<i8>,
+    /// What a producer needs: write, describe and create on --topic, write and describe on --transactional-id
+    #[arg(long, requires = "topic", conflicts_with = "operation")]
+    producer: bool,
+    /// With --producer: idempotent-write on the cluster, for brokers before Kafka 2.8
+    #[arg(long, requires = "producer")]
+    idempotent: bool,
+    /// What a consumer needs: read and describe on --topic, read on --group
+    #[arg(long, requires = "topic", requires = "group", conflicts_with = "operation")]
+    consumer: bool,
+}
+
+impl Flags {
+    /// Whether a principal or a resource is named.
+    pub(super) fn names_something(&self) -> bool {
+        let principals = [&self.allow_principal, &self.deny_principal, &self.principal];
+        !self.resources().is_empty() || principals.iter().any(|names| !names.is_empty())
+    }
+
+    /// The entries to create.
+    pub(super) fn entries(&self) -> Result<BTreeSet<Entry>, Usage> {
+        let whole = |filter: Entry| {
+            let lacks = match &filter {
+                Entry { principal: None, .. } | Entry { permission: ANY, .. } => {
+                    "--allow-principal or --deny-principal"
+                }
+                Entry { name: None, .. } => "--topic, --group, --cluster or --transactional-id",
+                Entry { operation: ANY, .. } => "--operation, --producer or --consumer",
+                _ if PatternType::from_code(filter.pattern).is_none() => {
+                    "the pattern type literal or prefixed"
+                }
+                // Elsewhere in this tool that is a pattern. Here it would name no topic, and deny nothing.
+                Entry { name: Some(name), resource, .. }
+                    if *resource == ResourceType::Topic as i8 && name != WILDCARD && name.contains('*') =>
+                {
+                    "a topic without *; for all that begin alike use --pattern prefixed"
+                }
+                _ => return Ok(Entry { host: filter.host.or(Some(WILDCARD.to_owned())), ..filter }),
+            };
+            Err(Usage::new(format!("a new entry needs {lacks}")))
+        };
+        self.filters()?.into_iter().map(whole).collect()
+    }
+
+    /// The filters: what is not said is left open.
+    pub(super) fn filters(&self) -> Result<BTreeSet<Entry>, Usage> {
+        let pattern = self.resource_pattern_type.unwrap_or(ANY);
+        let open = Entry {
+            principal: None,
+            host: None,
+            resource: ANY,
+            name: None,
+            pattern,
+            operation: ANY,
+            permission: ANY,
+        };
+        let mut targets = Vec::new();
+        for (resource, name) in self.resources() {
+            let given = self.resource_pattern_type.filter(|_| resource != ResourceType::Cluster);
+            let pattern = given.unwrap_or(PatternType::Literal as i8);
+            let named =
+                Entry { resource: resource as i8, name: Some(name.to_owned()), pattern, ..open.clone() };
+            targets.extend(
+                self.operations(resource)?.into_iter().map(|operation| Entry { operation, ..named.clone() }),
+            );
+        }
+        if targets.is_empty() {
+            targets.extend(
+                self.named_operations().into_iter().map(|operation| Entry { operation, ..open.clone() }),
+            );
+        }
+        let mut all = BTreeSet::new();
+        for (permission, principal, host) in self.subjects() {
+            let of = |target: &Entry| Entry {
+                permission,
+                principal: principal.clone(),
+                host: host.clone(),
+                ..target.clone()
+            };
+            all.extend(targets.iter().map(of));
+        }
+        Ok(all)
+    }
+
+    /// Permission, principal and host.
+    fn subjects(&self) -> Vec<(i8, Option<String>, Option<String>)> {
+        let each = |names: &[String]| match names {
+            [] => vec![None],
+            names => names.iter().cloned().map(Some).collect(),
+        };
+        let sides = [
+            (ALLOW, &self.allow_principal, &self.allow_host[..]),
+            (DENY, &self.deny_principal, &self.deny_host[..]),
+            (ANY, &self.principal, &[][..]),
+        ];
+        let mut all = Vec::new();
+        for (permission, principals, hosts) in sides {
+            if principals.is_empty() && hosts.is_empty() {
+                continue;
+            }
+            for name in each(principals) {
+                let principal =
+                    name.map(|name| if name.contains(':') { name } else { format!("User:{name}") });
+                all.extend(each(hosts).into_iter().map(|host| (permission, principal.clone(), host)));
+            }
+        }
+        if all.is_empty() { vec![(ANY, None, None)] } else { all }
+    }
+
+    fn resources(&self) -> Vec<(ResourceType, &str)> {
+        let named = [
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::DelegationToken, &self.delegation_token),
+            (ResourceType::User, &self.user_principal),
+        ];
+        let cluster = (self.cluster || self.idempotent).then_some((ResourceType::Cluster, CLUSTER_NAME));
+        let named =
+            named.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.as_str())));
+        named.chain(cluster).collect()
+    }
+
+    fn named_operations(&self) -> Vec<i8> {
+        if self.operation.is_empty() { vec![ANY] } else { self.operation.clone() }
+    }
+
+    fn operations(&self, resource: ResourceType) -> Result<Vec<i8>, Usage> {
+        use Operation::{Create, Describe, IdempotentWrite, Read, Write};
+        let of_roles: &[Operation] = match (resource, self.producer, self.consumer) {
+            (_, false, false) => return Ok(self.named_operations()),
+            (ResourceType::Topic, true, true) => &[Read, Write, Describe, Create],
+            (ResourceType::Topic, true, false) => &[Write, Describe, Create],
+            (ResourceType::Topic, false, true) => &[Read, Describe],
+            (ResourceType::Group, _, true) => &[Read],
+            (ResourceType::TransactionalId, true, _) => &[Write, Describe],
+            (ResourceType::Cluster, ..) if self.idempotent => &[IdempotentWrite],
+            _ => {
+                return Err(Usage::new(format!(
+                    "this role needs nothing of a {resource:?}; use --operation for it"
+                )));
+            }
+        };
+        Ok(of_roles.iter().map(|operation| *operation as i8).collect())
+    }
+}

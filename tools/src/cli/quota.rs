@@ -1,0 +1,252 @@
+//! `ringlog quota`: how much users, client ids and addresses may take (KIP-546).
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use perf::bench::quantity::Bytes;
+use perf::load::client::{Client, ClientError};
+use serde_json::json;
+use wire::alter_client_quotas::{self, Op};
+use wire::describe_client_quotas::{self, Component, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT};
+
+use super::cluster::{Cluster, granted};
+use super::connect::Brokers;
+use super::exit::Usage;
+use super::output::{Output, print_json};
+use super::table::table;
+
+/// The types of an entity's parts.
+const TYPES: [&str; 3] = ["user", "client-id", "ip"];
+
+/// Whom a quota is for: a name by type, `None` for the default of that type.
+type Entity = BTreeMap<String, Option<String>>;
+
+/// `ringlog quota`
+#[derive(Args, Clone, Debug)]
+pub struct QuotaArgs {
+    #[command(subcommand)]
+    command: QuotaCommand,
+    #[command(flatten)]
+    brokers: Brokers,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Subcommand, Clone, Debug)]
+enum QuotaCommand {
+    /// List quotas; each flag narrows the list
+    #[command(visible_aliases = ["ls", "describe"])]
+    List {
+        #[command(flatten)]
+        whose: Whose,
+        /// Those for any name of this type
+        #[arg(long, value_name = "TYPE", value_parser = TYPES)]
+        any: Vec<String>,
+        /// Not those that name another type besides
+        #[arg(long)]
+        strict: bool,
+    },
+    /// Set quotas; each holds on each broker by itself
+    #[command(visible_alias = "alter")]
+    Set {
+        #[command(flatten)]
+        whose: Whose,
+        /// producer_byte_rate, consumer_byte_rate (bytes a second, such as 10MB), request_percentage,
+        /// controller_mutation_rate; for an address connection_creation_rate
+        #[arg(value_name = "KEY=VALUE", value_parser = limit, required_unless_present_any = ["add", "delete"])]
+        limits: Vec<(String, f64)>,
+        /// The same, as rpk and kafka-configs have it
+        #[arg(long, alias = "add-config", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = limit)]
+        add: Vec<(String, f64)>,
+        /// Remove these in the same step
+        #[arg(long, alias = "delete-config", value_name = "KEY", value_delimiter = ',')]
+        delete: Vec<String>,
+        /// The broker checks, and changes nothing
+        #[arg(long, alias = "dry")]
+        dry_run: bool,
+    },
+    /// Remove quotas
+    Delete {
+        #[command(flatten)]
+        whose: Whose,
+        /// Which [default: all that this entity has]
+        keys: Vec<String>,
+    },
+}
+
+/// The flags that name an entity.
+#[derive(Args, Clone, Debug)]
+struct Whose {
+    /// Of this user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Of this client id; with --user, of both together
+    #[arg(long, alias = "client", value_name = "ID")]
+    client_id: Option<String>,
+    /// Of this address
+    #[arg(long, value_name = "ADDRESS")]
+    ip: Option<String>,
+    /// One of these three, as rpk has it
+    #[arg(long, value_name = "TYPE=NAME")]
+    name: Vec<String>,
+    /// Of each of this type that has no quota of its own
+    #[arg(long, value_name = "TYPE", value_parser = TYPES)]
+    default: Vec<String>,
+}
+
+impl Whose {
+    /// Empty if no flag is given.
+    fn parts(&self) -> Result<Entity, Usage> {
+        let named = TYPES.into_iter().zip([&self.user, &self.client_id, &self.ip].map(Option::as_deref));
+        let mut parts: Vec<_> = named.filter(|(_, name)| name.is_some()).collect();
+        parts.extend(self.default.iter().map(|kind| (kind.as_str(), None)));
+        for pair in &self.name {
+            let (kind, name) =
+                pair.split_once('=').ok_or_else(|| Usage::new("--name takes TYPE=NAME, as in user=alice"))?;
+            parts.push((kind, Some(name)));
+        }
+        let mut entity = Entity::new();
+        for (kind, name) in parts {
+            if entity.insert(kind.to_owned(), name.map(str::to_owned)).is_some() {
+                return Err(Usage::new(format!("{kind} is named twice; a quota is for one")));
+            }
+        }
+        Ok(entity)
+    }
+
+    fn entity(&self) -> Result<Entity, Usage> {
+        let named = Some(self.parts()?).filter(|entity| !entity.is_empty());
+        named.ok_or_else(|| Usage::new("say whose quota it is: --user, --client-id, --ip or --default"))
+    }
+}
+
+fn limit(text: &str) -> Result<(String, f64), String> {
+    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE, as in producer_byte_rate=10MB")?;
+    let amount = match value.parse::<f64>() {
+        Ok(amount) if amount.is_finite() => amount,
+        _ if key.ends_with("byte_rate") => value.parse::<Bytes>()?.0 as f64,
+        _ => return Err(format!("{value:?} is no number")),
+    };
+    Ok((key.to_owned(), amount))
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Flags that name no entity, no connection, or the broker's refusal.
+pub fn run(args: &QuotaArgs) -> anyhow::Result<()> {
+    let mut cluster = Cluster::connect(&args.brokers)?;
+    let (client, is_json) = (cluster.first(), args.output.look().is_json());
+    let change = match &args.command {
+        QuotaCommand::List { whose, any, strict } => {
+            show(&describe(client, &whose.parts()?, any, *strict)?, is_json);
+            return Ok(());
+        }
+        QuotaCommand::Set { whose, limits, add, delete, dry_run } => {
+            let set = limits.iter().chain(add).cloned().collect();
+            Change { entity: whose.entity()?, set, deleted: delete.clone(), dry_run: *dry_run }
+        }
+        QuotaCommand::Delete { whose, keys } => {
+            let (entity, mut deleted) = (whose.entity()?, keys.clone());
+            if deleted.is_empty() {
+                deleted.extend(
+                    describe(client, &entity, &[], true)?.into_values().flat_map(BTreeMap::into_keys),
+                );
+                anyhow::ensure!(!deleted.is_empty(), "{} has no quota", in_words(&entity));
+            }
+            Change { entity, set: BTreeMap::new(), deleted, dry_run: false }
+        }
+    };
+    change.send(client)?;
+    change.show(is_json);
+    Ok(())
+}
+
+type Quotas = BTreeMap<Entity, BTreeMap<String, f64>>;
+
+fn describe(
+    client: &mut Client,
+    parts: &Entity,
+    any: &[String],
+    strict: bool,
+) -> Result<Quotas, ClientError> {
+    let named = parts.iter().map(|(entity_type, name)| Component {
+        entity_type,
+        match_type: if name.is_some() { MATCH_EXACT } else { MATCH_DEFAULT },
+        r#match: name.as_deref(),
+    });
+    let any = any.iter().map(|entity_type| Component { entity_type, match_type: MATCH_ANY, r#match: None });
+    let request = describe_client_quotas::Request { components: named.chain(any).collect(), strict };
+    let answer: describe_client_quotas::Response<'_> = client.call(&request)?;
+    granted("list quotas", answer.error_code, answer.error_message)?;
+    let entries = answer.entries.into_iter().flatten().map(|entry| {
+        let parts = entry
+            .entity
+            .into_iter()
+            .map(|part| (part.entity_type.into_owned(), part.entity_name.map(Cow::into_owned)));
+        (
+            parts.collect(),
+            entry.values.into_iter().map(|limit| (limit.key.into_owned(), limit.value)).collect(),
+        )
+    });
+    Ok(entries.collect())
+}
+
+fn show(quotas: &Quotas, is_json: bool) {
+    if is_json {
+        let all = quotas.iter().map(|(entity, values)| json!({"entity": entity, "values": values}));
+        return print_json([("quotas", all.collect())]);
+    }
+    let rows = quotas.iter().flat_map(|(entity, values)| {
+        values.iter().map(|(key, value)| vec![in_words(entity), key.clone(), value.to_string()])
+    });
+    print!("{}", table(&["ENTITY", "QUOTA", "VALUE"], &rows.collect::<Vec<_>>()));
+}
+
+/// `user=alice client-id=<default>`
+fn in_words(entity: &Entity) -> String {
+    let parts =
+        entity.iter().rev().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
+    parts.collect::<Vec<_>>().join(" ")
+}
+
+/// What is done to the quotas of one entity.
+struct Change {
+    entity: Entity,
+    set: BTreeMap<String, f64>,
+    deleted: Vec<String>,
+    dry_run: bool,
+}
+
+impl Change {
+    fn send(&self, client: &mut Client) -> Result<(), ClientError> {
+        let entity = self.entity.iter().map(|(kind, name)| alter_client_quotas::Entity {
+            entity_type: kind.into(),
+            entity_name: name.as_ref().map(Cow::from),
+        });
+        let set = self.set.iter().map(|(key, value)| Op { key, value: *value, remove: false });
+        let deleted = self.deleted.iter().map(|key| Op { key, value: 0.0, remove: true });
+        let entries =
+            vec![alter_client_quotas::Entry { entity: entity.collect(), ops: set.chain(deleted).collect() }];
+        let request = alter_client_quotas::Request { entries, validate_only: self.dry_run };
+        let answer: alter_client_quotas::Response<'_> = client.call(&request)?;
+        let what = format!("change the quotas of {}", in_words(&self.entity));
+        answer.entries.into_iter().try_for_each(|entry| granted(&what, entry.error_code, entry.error_message))
+    }
+
+    fn show(&self, is_json: bool) {
+        let Change { entity, set, deleted, dry_run } = self;
+        if is_json {
+            return print_json([
+                ("entity", json!(entity)),
+                ("set", json!(set)),
+                ("deleted", json!(deleted)),
+                ("executed", json!(!dry_run)),
+            ]);
+        }
+        let (whose, note) = (in_words(entity), if *dry_run { " (dry run)" } else { "" });
+        set.iter().for_each(|(key, value)| println!("{whose}: set {key}={value}{note}"));
+        deleted.iter().for_each(|key| println!("{whose}: deleted {key}{note}"));
+    }
+}

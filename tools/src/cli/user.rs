@@ -1,0 +1,258 @@
+//! `ringlog user`: who can log in by SCRAM (KIP-554). A password is salted and hashed here; the broker never sees it.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+
+use anyhow::ensure;
+use auth::sasl::Mechanism;
+use auth::scram::{Hash, ITERATIONS_MAX, ITERATIONS_MIN};
+use clap::{Args, Subcommand};
+use perf::load::client::{Client, ClientError};
+use perf::security::secrets;
+use serde_json::json;
+use wire::alter_user_scram_credentials::{self, Deletion, Upsertion};
+use wire::{ErrorCode, describe_user_scram_credentials};
+
+use super::cluster::{Cluster, granted};
+use super::connect::Brokers;
+use super::exit::Usage;
+use super::output::{Output, confirm, print_json};
+use super::pattern::Pattern;
+use super::table::table;
+
+/// The flags whose value is a password.
+pub(super) const PASSWORD_FLAGS: &[&str] = &["-p", "--password", "--new-password"];
+
+/// `ringlog user`
+#[derive(Args, Clone, Debug)]
+pub struct UserArgs {
+    #[command(subcommand)]
+    command: UserCommand,
+    #[command(flatten)]
+    brokers: Brokers,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Subcommand, Clone, Debug)]
+enum UserCommand {
+    /// Create a user, or give one a second mechanism
+    #[command(visible_alias = "add")]
+    Create {
+        #[command(flatten)]
+        new: NewPassword,
+        /// Succeed, and change nothing, if the user has this mechanism already
+        #[arg(long)]
+        if_not_exists: bool,
+    },
+    /// Change a user's password
+    #[command(visible_alias = "alter")]
+    Update(NewPassword),
+    /// List users and their mechanisms
+    #[command(visible_aliases = ["ls", "describe"])]
+    List {
+        /// Only these: NAME, NAME* or ^REGEX
+        users: Vec<Pattern>,
+    },
+    /// Delete a user's password; ACLs and quotas stay
+    Delete {
+        /// The user
+        name: String,
+        /// Only that of this mechanism
+        #[arg(long, value_parser = hash)]
+        mechanism: Option<Hash>,
+        /// Succeed if there is no such user
+        #[arg(long)]
+        if_exists: bool,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+#[derive(Args, Clone, Debug)]
+struct NewPassword {
+    /// The user
+    name: String,
+    /// The password, ${env:NAME} or ${file:PATH} [default: asked for on a terminal, else a line of standard input]
+    #[arg(long, short, alias = "new-password", allow_hyphen_values = true)]
+    password: Option<String>,
+    /// SCRAM-SHA-256 or SCRAM-SHA-512 [default: the first; to update, each that the user has]
+    #[arg(long, value_parser = hash)]
+    mechanism: Option<Hash>,
+    /// How often the password is hashed [default: 4096; to update, as before]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(i64::from(ITERATIONS_MIN)..=i64::from(ITERATIONS_MAX)))]
+    iterations: Option<u32>,
+}
+
+/// A user's mechanisms, and the iterations of each.
+type Credentials = BTreeMap<Hash, u32>;
+
+fn hash(text: &str) -> Result<Hash, &'static str> {
+    match Mechanism::named(&text.to_ascii_uppercase()) {
+        Some(Mechanism::Scram(hash)) => Ok(hash),
+        _ => Err("write SCRAM-SHA-256 or SCRAM-SHA-512"),
+    }
+}
+
+/// Kafka's number for a mechanism.
+fn code(hash: Hash) -> i8 {
+    match hash {
+        Hash::Sha256 => 1,
+        Hash::Sha512 => 2,
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// A user that is there already or is not, no password, no connection, or the broker's refusal.
+pub fn run(args: &UserArgs) -> anyhow::Result<()> {
+    let mut cluster = Cluster::connect(&args.brokers)?;
+    let (client, is_json) = (cluster.first(), args.output.look().is_json());
+    let (done, name, changed) = match &args.command {
+        UserCommand::List { users } => {
+            let mut found = describe(client, None)?;
+            found.retain(|name, _| users.is_empty() || users.iter().any(|pattern| pattern.takes(name)));
+            show(&found, is_json);
+            return Ok(());
+        }
+        UserCommand::Create { new, if_not_exists } => {
+            let hash = new.mechanism.unwrap_or(Hash::Sha256);
+            let mut wanted = Credentials::new();
+            if credentials(client, &new.name, Some(hash))?.is_empty() {
+                wanted.insert(hash, ITERATIONS_MIN);
+                new.set(client, &wanted)?;
+            } else {
+                ensure!(
+                    *if_not_exists,
+                    "user {} exists; `ringlog user update` changes the password",
+                    new.name
+                );
+            }
+            ("created", &new.name, wanted)
+        }
+        UserCommand::Update(new) => {
+            let found = credentials(client, &new.name, new.mechanism)?;
+            ensure!(!found.is_empty(), unknown(&new.name, new.mechanism));
+            new.set(client, &found)?;
+            ("updated", &new.name, found)
+        }
+        UserCommand::Delete { name, mechanism, if_exists, yes } => {
+            let found = credentials(client, name, *mechanism)?;
+            ensure!(*if_exists || !found.is_empty(), unknown(name, *mechanism));
+            if !yes && !found.is_empty() {
+                confirm(&format!("delete user {name}"))?;
+            }
+            for hash in found.keys() {
+                let deletions = vec![Deletion { name, mechanism: code(*hash) }];
+                alter(client, &alter_user_scram_credentials::Request { deletions, upsertions: Vec::new() })?;
+            }
+            ("deleted", name, found)
+        }
+    };
+    let mechanisms: Vec<&str> = changed.into_keys().map(|hash| Mechanism::Scram(hash).name()).collect();
+    if is_json {
+        print_json([("user", json!(name)), (done, json!(mechanisms))]);
+    } else if !mechanisms.is_empty() {
+        println!("{done} user {name} ({})", mechanisms.join(", "));
+    }
+    Ok(())
+}
+
+fn unknown(name: &str, mechanism: Option<Hash>) -> String {
+    let with = mechanism.map(|hash| format!(" with {}", Mechanism::Scram(hash).name()));
+    format!("there is no user {name}{}", with.unwrap_or_default())
+}
+
+impl NewPassword {
+    fn set(&self, client: &mut Client, credentials: &Credentials) -> anyhow::Result<()> {
+        let password = self.read()?;
+        for (hash, before) in credentials {
+            let (salt, iterations) = (uuid::Uuid::new_v4().into_bytes(), self.iterations.unwrap_or(*before));
+            let salted = hash.salted(&password, &salt, iterations);
+            let upsertions = vec![Upsertion {
+                name: &self.name,
+                mechanism: code(*hash),
+                iterations: iterations.cast_signed(),
+                salt: &salt,
+                salted_password: &salted,
+            }];
+            alter(client, &alter_user_scram_credentials::Request { deletions: Vec::new(), upsertions })?;
+        }
+        Ok(())
+    }
+
+    fn read(&self) -> anyhow::Result<String> {
+        let ask = |prompt: &str| {
+            let terminal = console::Term::stderr();
+            terminal.write_str(prompt).and_then(|()| terminal.read_secure_line())
+        };
+        let password = match &self.password {
+            Some(given) => secrets::resolve(given).map_err(Usage::because)?,
+            None if std::io::stdin().is_terminal() => {
+                let typed = ask(&format!("password of {}: ", self.name))?;
+                ensure!(typed == ask("again: ")?, "the two differ; nothing was changed");
+                typed
+            }
+            None => std::io::stdin().lines().next().transpose()?.unwrap_or_default(),
+        };
+        ensure!(
+            !password.is_empty(),
+            Usage::new("the password is empty; give it on standard input or by --password")
+        );
+        Ok(password)
+    }
+}
+
+/// One change at a time: Kafka refuses a request that names a user twice.
+fn alter(
+    client: &mut Client,
+    request: &alter_user_scram_credentials::Request<'_>,
+) -> Result<(), ClientError> {
+    let answer: alter_user_scram_credentials::Response<'_> = client.call(request)?;
+    let mut results = answer.results.into_iter();
+    results.try_for_each(|result| {
+        granted(format!("change user {}", result.user), result.error_code, result.error_message)
+    })
+}
+
+/// What a user has, of one mechanism or of all.
+fn credentials(client: &mut Client, name: &str, only: Option<Hash>) -> Result<Credentials, ClientError> {
+    let mut found = describe(client, Some(name))?.remove(name).unwrap_or_default();
+    found.retain(|hash, _| only.is_none_or(|only| only == *hash));
+    Ok(found)
+}
+
+/// One user, or all.
+fn describe(client: &mut Client, name: Option<&str>) -> Result<BTreeMap<String, Credentials>, ClientError> {
+    use describe_user_scram_credentials::{Request, Response, User};
+    let answer: Response<'_> = client.call(&Request { users: name.map(|name| vec![User { name }]) })?;
+    granted("list users", answer.error_code, answer.error_message)?;
+    let mut found = BTreeMap::new();
+    for result in answer.results.into_iter().filter(|result| result.error_code != ErrorCode::ResourceNotFound)
+    {
+        granted(format!("describe user {}", result.user), result.error_code, result.error_message)?;
+        let known = result.credential_infos.iter().filter_map(|info| {
+            let hash = [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| code(*hash) == info.mechanism)?;
+            Some((hash, info.iterations.unsigned_abs()))
+        });
+        found.insert(result.user.into_owned(), known.collect());
+    }
+    Ok(found)
+}
+
+fn show(users: &BTreeMap<String, Credentials>, is_json: bool) {
+    let all = users.iter().flat_map(|(user, credentials)| {
+        credentials.iter().map(move |(hash, iterations)| (user, Mechanism::Scram(*hash).name(), iterations))
+    });
+    if is_json {
+        let all = all.map(|(user, mechanism, iterations)| json!({"user": user, "mechanism": mechanism, "iterations": iterations}));
+        print_json([("users", all.collect())]);
+    } else {
+        let rows = all.map(|(user, mechanism, iterations)| {
+            vec![user.clone(), mechanism.to_owned(), iterations.to_string()]
+        });
+        print!("{}", table(&["USER", "MECHANISM", "ITERATIONS"], &rows.collect::<Vec<_>>()));
+    }
+}
