@@ -135,10 +135,11 @@ pub fn of_load(error: &LoadError) -> u8 {
     match error {
         LoadError::Plan(_) => USAGE,
         LoadError::Client(e) => of_client(e),
-        LoadError::Socket(_) | LoadError::Silent => CONNECTION,
+        LoadError::Socket(_) | LoadError::Silent | LoadError::Uncommitted => CONNECTION,
         LoadError::Io(_)
         | LoadError::Decode(_)
         | LoadError::Fetch { .. }
+        | LoadError::Transaction { .. }
         | LoadError::NoVersion { .. }
         | LoadError::Unexpected { .. } => FAILED,
     }

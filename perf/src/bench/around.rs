@@ -133,6 +133,7 @@ fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
         acks: if plan.acks == Acks::None { Acks::Leader } else { plan.acks },
         warm_up: CEILING_WARM_UP,
         warm_rule: None,
+        transaction: None,
         stages: Vec::new(),
         batch_records: 1,
         key_spread: KeySpread::Uniform,

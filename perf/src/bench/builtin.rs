@@ -51,6 +51,7 @@ const FILES: &[(&str, &str)] = files! {
     "workloads/small-records.toml"
     "workloads/step.toml"
     "workloads/tail-20k.toml"
+    "workloads/transactions.toml"
 };
 
 /// The workloads: name and text.

@@ -36,6 +36,9 @@ pub(super) fn check(settled: &Settled, args: &BenchArgs) -> Result<(), Usage> {
         () if nodes > 1 && !args.brokers.is_empty() => {
             refuse("--nodes starts brokers of its own, and --brokers names some that run already; keep one")
         }
+        () if plan.transaction.is_some() && args.null => {
+            refuse("a broker that keeps nothing has no transactions; drop --transactional")
+        }
         () if nodes > 1 && args.null => refuse("a broker that keeps nothing has no replicas; drop --nodes"),
         () if nodes > 1 && args.set.iter().any(ours) => {
             refuse("--nodes sets node.id, interbroker.listen and controller.quorum.voters itself; drop them")

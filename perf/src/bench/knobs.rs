@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::quantity::{AcksWord, Bytes, CodecWord, Pair, RatePlan, Share, SizeRange, Span, pairs};
 use super::slo::{self, Slo};
-use crate::load::plan::{Arrivals, KeySpread, Mode, Promise, StartAt};
+use crate::load::plan::{Arrivals, KeySpread, Mode, Promise, StartAt, TransactionSize};
 
 /// What is sent. Unset knobs have the defaults that `super::settle` names.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -110,9 +110,13 @@ pub struct Knobs {
     /// How batches are compressed: none, gzip, snappy, lz4 or zstd [default: none]
     #[arg(long, value_name = "CODEC")]
     pub compression: Option<CodecWord>,
-    /// Producers ask for an id and number their batches [default: only with --nodes, as far as --acks and --depth allow it]
+    /// Producers ask for an id and number their batches [default: only with --nodes or --transactional, as far as --acks and --depth allow it]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub idempotence: Option<bool>,
+    /// Producers commit a transaction after so many records (1000) or so long (10ms; without a value 100ms), and consumers
+    /// read what is committed
+    #[arg(long, value_name = "N|TIME", num_args = 0..=1, default_missing_value = "100ms")]
+    pub transactional: Option<TransactionSize>,
     /// What an acknowledgement shall promise, on any broker: flush.messages=1, or never by count [default: the broker's]
     #[arg(long, value_enum, conflicts_with = "relaxed")]
     pub promise: Option<Promise>,

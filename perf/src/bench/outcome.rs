@@ -8,7 +8,7 @@ use crate::load::warm::WarmWindow;
 use crate::report::cluster::{Failover, Killed};
 use crate::report::data;
 use crate::report::data::CheckVerdict;
-use crate::report::json::{Check, Rates, Validity};
+use crate::report::json::{Check, Percentiles, Rates, Transactions, Validity};
 use crate::report::validity::{is_late, is_taken, kept_up};
 
 /// The warm-up as reports have it.
@@ -43,6 +43,24 @@ pub(super) fn caught_up(outcome: &Outcome, plan: &Plan) -> Option<Rates> {
     let Counts { records_caught_up, bytes_caught_up, .. } = outcome.measured.counts;
     let wall = outcome.measured.wall.saturating_sub(plan.catch_up_after);
     (plan.catch_up > 0).then(|| Rates::of(records_caught_up, bytes_caught_up, wall))
+}
+
+pub(super) fn transactions(outcome: &Outcome, plan: &Plan) -> Option<Transactions> {
+    let (protocol, commits) = outcome.transactions.as_ref()?;
+    let wall_s = outcome.measured.wall.as_secs_f64().max(1e-9);
+    let paused_s = commits.pause.mean() * commits.pause.len() as f64 / 1e9;
+    Some(Transactions {
+        protocol: *protocol,
+        commits: commits.commit.len(),
+        commits_per_s: commits.commit.len() as f64 / wall_s,
+        records: commits.records,
+        records_per_s: commits.records as f64 / wall_s,
+        retries: commits.retries,
+        commit_us: Percentiles::of(Some(&commits.commit)),
+        pause_us: Percentiles::of(Some(&commits.pause)),
+        // The first pause may have begun before the window.
+        pause_share: (paused_s / wall_s / plan.producers as f64).min(1.0),
+    })
 }
 
 pub(super) fn data_check(outcome: &Outcome) -> Check {

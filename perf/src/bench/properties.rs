@@ -45,7 +45,7 @@ pub(super) fn take(knobs: &mut Knobs, role: Role, name: &str, value: &str) -> an
         bail!("{name}: a driver file is for plain text; move TLS and SASL to a file for --command-config");
     }
     if name == "transactional.id" {
-        bail!("{}: the load generator has no transactions", wrong());
+        bail!("{}: a driver file makes no transactions; drop it and use --transactional", wrong());
     }
     match (role, name) {
         (Role::Producer | Role::Common, "acks") => {

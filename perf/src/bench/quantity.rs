@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::record::Codec;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-use crate::load::plan::{Acks, Stage};
+use crate::load::plan::{Acks, Stage, TransactionSize};
 
 /// A stretch of time: `30s`, `500ms`, `2m`, `1h`; a bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -164,6 +164,31 @@ impl FromStr for Share {
     }
 }
 
+/// A bare number is records, one with a unit a time.
+impl FromStr for TransactionSize {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<TransactionSize, String> {
+        let size = if text.ends_with(char::is_alphabetic) {
+            text.parse().ok().map(|Span(length)| TransactionSize::Time(length))
+        } else {
+            text.replace('_', "").parse().ok().map(TransactionSize::Records)
+        };
+        size.ok_or_else(|| {
+            format!("{text:?} is neither a number of records, such as 1000, nor a time, such as 10ms")
+        })
+    }
+}
+
+impl fmt::Display for TransactionSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TransactionSize::Records(records) => write!(f, "{records}"),
+            TransactionSize::Time(length) => write!(f, "{}", Span(*length)),
+        }
+    }
+}
+
 impl FromStr for RatePlan {
     type Err = String;
 
@@ -285,7 +310,7 @@ macro_rules! deserialize_as_text {
     };
 }
 
-deserialize_as_text!(Span, Bytes, SizeRange, AcksWord, CodecWord, Share, RatePlan);
+deserialize_as_text!(Span, Bytes, SizeRange, AcksWord, CodecWord, Share, RatePlan, TransactionSize);
 
 /// In a workload file settings are a table, in order of their names.
 pub(super) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Pair>, D::Error> {

@@ -214,6 +214,7 @@ impl Session {
             validity,
             cluster: cluster::facts(&settled, &self.broker, self.machine.cores),
             failover: outcome::failover(&outcome, killed),
+            transactions: outcome::transactions(&outcome, plan),
             floors: None,
             share_of_floor: Vec::new(),
             profile: seen.profile,

@@ -143,8 +143,9 @@ pub fn settle(flags: &Knobs, file: &Knobs, topic: String) -> Settled {
     let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
     let replicas = if nodes > 1 { REPLICAS } else { -1 };
     let acks = p.pick("acks", |k| &k.acks, || AcksWord(Acks::All)).0;
+    let transaction = p.maybe("transactional", |k| &k.transactional);
     // A batch that is sent again after a failure must not be there twice.
-    let numbered = nodes > 1 && acks == Acks::All && depth <= IDEMPOTENT_DEPTH_MAX;
+    let numbered = (nodes > 1 || transaction.is_some()) && acks == Acks::All && depth <= IDEMPOTENT_DEPTH_MAX;
     let codec = p.pick("compression", |k| &k.compression, || CodecWord(Codec::None)).0;
     let payload_file = p.maybe("payload-file", |k| &k.payload_file);
     let mut plan = Plan {
@@ -179,6 +180,7 @@ pub fn settle(flags: &Knobs, file: &Knobs, topic: String) -> Settled {
         idempotence: p.pick("idempotence", |k| &k.idempotence, || numbered),
         warm_up: p.pick("warmup", |k| &k.warmup, || Span(Duration::from_secs(5))).0,
         warm_rule,
+        transaction,
         duration,
         interval: data::interval_length(duration),
         bytes_max: 0,
@@ -312,6 +314,7 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         acks: plan.acks,
         compression: CodecWord(plan.codec).to_string(),
         idempotence: plan.idempotence,
+        transaction: plan.transaction.map(|size| size.to_string()),
         security: (!plan.access.is_plain()).then(|| plan.access.protocol().to_string()),
         seed: plan.seed,
     }

@@ -22,13 +22,14 @@ pub(super) fn header(settled: &Settled, machine: &MachineFingerprint, broker: &B
     terminal::note(&format!("broker  {} at {}{place}{pinned}{generator}", broker.name, broker.address));
     let way = if plan.rtt.is_zero() { String::new() } else { format!(" · rtt +{}", Span(plan.rtt)) };
     terminal::note(&format!(
-        "load    {} · {} · {} partitions · {} producers · {} consumers · acks={}{way} · warm-up {}",
+        "load    {} · {} · {} partitions · {} producers · {} consumers · acks={}{way}{} · warm-up {}",
         pace_label(settled),
         report::units::bytes(plan.sizes.mean() as u64),
         plan.partitions,
         plan.producers,
         plan.consumers,
         super::quantity::AcksWord(plan.acks),
+        load_settings(plan).extras(),
         Span(plan.warm_up),
     ));
     if usable_cpus().len() < 2 {

@@ -99,13 +99,17 @@ impl ClientError {
 
 /// The versions that a broker and this build both speak.
 #[derive(Clone, Debug, Default)]
-pub struct Versions(HashMap<ApiKey, i16>);
+pub struct Versions {
+    apis: HashMap<ApiKey, i16>,
+    /// The cluster's `transaction.version`; 0 if it tells none.
+    pub(super) transactions: i16,
+}
 
 impl Versions {
     /// The highest common version of `api`.
     #[must_use]
     pub fn of(&self, api: ApiKey) -> Option<i16> {
-        self.0.get(&api).copied()
+        self.apis.get(&api).copied()
     }
 }
 
@@ -303,7 +307,12 @@ impl Client {
                 continue;
             }
             let common = ApiKey::ALL.iter().filter_map(|key| Some((*key, answer.highest_common(*key)?)));
-            let versions = Versions(common.collect());
+            let feature =
+                answer.finalized_features.iter().find(|feature| feature.name == "transaction.version");
+            let versions = Versions {
+                apis: common.collect(),
+                transactions: feature.map_or(0, |feature| feature.max_version_level),
+            };
             self.versions = versions;
             return Ok(());
         }

@@ -370,6 +370,8 @@ fn encode(run: &Run, link: &Link, role: Role, out: &mut Writer) {
     let request = fetch::Request {
         max_wait_ms: FETCH_WAIT_MS,
         min_bytes: 1,
+        // read_committed. The load aborts nothing, so there is nothing to leave out.
+        isolation_level: i8::from(run.plan.transaction.is_some()),
         max_bytes: run.plan.fetch_bytes as i32,
         topics: List::of(&topics),
         ..fetch::Request::default()

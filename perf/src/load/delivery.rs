@@ -3,6 +3,8 @@
 //! With one broker a refusal is the answer, and the end of a connection the end of the run. With several, an idempotent
 //! producer sends what was refused or not answered to the next leader, its clock running since it was due. Any other might
 //! send it behind later records, or twice: there it stays refused, or unanswered.
+//!
+//! In a transaction a batch is sent again with one broker too: it may come before the markers of the last transaction.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -14,6 +16,7 @@ use wire::{
 
 use super::LoadError;
 use super::clock::now_ns;
+use super::coordinator::{BACKOFF_NS, is_passing};
 use super::image::Image;
 use super::interval::{Clock, Counts};
 use super::plan::Acks;
@@ -51,6 +54,9 @@ impl Link {
 pub(super) struct Delivery {
     /// The producer's number.
     producer: usize,
+    transactional_id: Option<String>,
+    /// What waits stays until then.
+    backoff_until_ns: u64,
     /// Whether a batch that arrives twice is there once.
     numbered: bool,
     /// In the order of `run.leaders`.
@@ -64,10 +70,12 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) fn new(producer: usize, numbered: bool) -> Delivery {
+    pub(super) fn new(producer: usize, run: &Run) -> Delivery {
         Delivery {
             producer,
-            numbered,
+            transactional_id: run.plan.transaction.map(|_| run.transactional_id(producer)),
+            backoff_until_ns: 0,
+            numbered: run.plan.idempotence,
             links: Vec::new(),
             one_way: Duration::ZERO,
             waiting: Waiting::default(),
@@ -95,7 +103,7 @@ impl Delivery {
         self.link(node).is_some()
     }
 
-    /// Leaders were found at `now_ns`: what waited for them was not late.
+    /// Leaders or a commit were waited for until `now_ns`: what that held up was not late.
     pub(super) fn resume(&mut self, now_ns: u64) {
         self.links.iter_mut().flatten().for_each(|link| link.free_ns = link.free_ns.max(now_ns));
     }
@@ -152,10 +160,10 @@ impl Delivery {
         link.correlation_id = link.correlation_id.wrapping_add(1);
         batch.correlation_id = link.correlation_id;
         let image = batch.image.take().expect("a batch that is sent has its bytes");
-        if run.leaders.are_several() {
+        if run.leaders.are_several() || self.transactional_id.is_some() {
             batch.image = Some(Rc::clone(&image));
         }
-        encode(run, batch.partition, batch.correlation_id, image.bytes().len(), &mut self.out);
+        encode(run, self.transactional_id.as_deref(), &batch, image.bytes().len(), &mut self.out);
         if batch.sent_ns == 0 {
             batch.sent_ns = now_ns();
         }
@@ -179,7 +187,15 @@ impl Delivery {
     }
 
     /// Sends what waits and has a leader now.
-    pub(super) fn send_waiting(&mut self, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    pub(super) fn send_waiting(
+        &mut self,
+        run: &Run,
+        tally: &mut Tally,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        if now_ns < self.backoff_until_ns {
+            return Ok(());
+        }
         loop {
             let next = self.waiting.firsts().find(|(_, batch)| self.can_leave(run, batch));
             let Some(at) = next.map(|(at, _)| at) else { return Ok(()) };
@@ -264,6 +280,18 @@ impl Delivery {
                     // The one before it was refused and waits.
                     let early = answer.error == ErrorCode::OutOfOrderSequenceNumber
                         && self.waiting.holds(sent.partition);
+                    if self.transactional_id.is_some() {
+                        if !early && !is_passing(answer.error) {
+                            return Err(LoadError::Transaction { code: answer.error });
+                        }
+                        if run.leaders.are_several() && answer.error.is_retriable() {
+                            tally.strays.push((sent.partition, node));
+                        }
+                        tally.retried(now_ns);
+                        (sent.refused, self.backoff_until_ns) = (answer.error, now_ns + BACKOFF_NS);
+                        self.waiting.put(sent);
+                        continue;
+                    }
                     if run.leaders.are_several() && (early || answer.error.is_retriable()) {
                         tally.strays.push((sent.partition, node));
                         if self.numbered {
@@ -343,9 +371,9 @@ fn acknowledge(sent: &Batch, base_offset: i64, run: &Run, now_ns: u64, tally: &m
     *end = (*end).max(base_offset + sent.records as i64);
 }
 
-fn encode(run: &Run, partition: usize, correlation_id: i32, batch_bytes: usize, out: &mut Writer) {
+fn encode(run: &Run, transactional_id: Option<&str>, batch: &Batch, batch_bytes: usize, out: &mut Writer) {
     let records = Records::Splice { bytes: batch_bytes };
-    let partitions = [produce::PartitionData { index: partition as i32, records }];
+    let partitions = [produce::PartitionData { index: batch.partition as i32, records }];
     let topics = [produce::TopicData {
         name: &run.plan.topic,
         topic_id: run.topic_id,
@@ -355,12 +383,12 @@ fn encode(run: &Run, partition: usize, correlation_id: i32, batch_bytes: usize, 
         acks: run.plan.acks.code(),
         timeout_ms: PRODUCE_TIMEOUT_MS,
         topic_data: List::of(&topics),
-        ..produce::Request::default()
+        transactional_id,
     };
     let header = RequestHeader {
         api_key: ApiKey::Produce,
         api_version: run.produce_version,
-        correlation_id,
+        correlation_id: batch.correlation_id,
         client_id: Some(run.plan.access.client_id().into()),
     };
     out.clear();

@@ -19,9 +19,10 @@ use super::poll::{Poll, Ready};
 use super::prepare::Setup;
 use super::producer::Producer;
 use super::random::Random;
-use super::run::{Run, Tally};
+use super::run::{Run, Tally, TransactionProtocol};
 use super::setup::{TopicView, await_topic, create_topic_of, producer_identity};
 use super::socket::Socket;
+use super::transaction::Transactor;
 use super::warm::{self, WarmEnd, WarmRule, WarmUp, Warming};
 use super::{LoadError, clock};
 
@@ -142,13 +143,17 @@ impl<'a> Drive<'a> {
         let id = (clock::wall_ms() as u64 ^ clock::now_ns().rotate_left(32))
             .wrapping_mul(0x9E37_79B9_7F4A_7C15)
             >> 32;
+        let transactions =
+            plan.transaction.map(|_| TransactionProtocol::choose(client.versions())).transpose()?;
         let run = Run {
             plan: plan.clone(),
             id: id as u32,
             pace: plan.pace,
             bytes_max: plan.bytes_max,
             topic_id: view.id,
-            produce_version: version(ApiKey::Produce)?,
+            produce_version: transactions
+                .map_or(version(ApiKey::Produce)?, |protocol| protocol.produce_version),
+            transactions,
             fetch_version: version(ApiKey::Fetch)?,
             offsets_version: client.versions().of(ApiKey::ListOffsets),
             leaders: Leaders::new(&view)?,
@@ -191,8 +196,10 @@ impl<'a> Drive<'a> {
 
     fn connect_producers(&mut self, client: &mut Client) -> Result<(), LoadError> {
         for index in 0..self.run.plan.producers {
-            let identity = if self.run.plan.idempotence { Some(producer_identity(client)?) } else { None };
-            self.producers.push(Producer::new(index, &self.run, identity));
+            let transactor = Transactor::connect(index, &self.run)?;
+            let needs_id = self.run.plan.idempotence && transactor.is_none();
+            let identity = if needs_id { Some(producer_identity(client)?) } else { None };
+            self.producers.push(Producer::new(index, &self.run, identity, transactor));
         }
         self.connect_leaders()
     }
@@ -439,6 +446,11 @@ impl<'a> Drive<'a> {
         self.until_quiet(end_ns, self.run.plan.answers_max, |d| {
             d.producers.iter().all(|p| p.is_drained(&d.run, &d.tally, end_ns))
         })?;
+        // Who is behind its plan gives up the rest of it, and commits what it has sent.
+        let is_committed = |d: &Drive<'a>| !d.producers.iter().any(Producer::is_in_transaction);
+        if !self.until_quiet(0, self.run.plan.answers_max, is_committed)? {
+            return Err(LoadError::Uncommitted);
+        }
         self.close_producers(end_ns);
         // Who stops a run wants its report, not to wait for gigabytes.
         let unread = self.run.plan.mode == Mode::Produce;
@@ -516,6 +528,7 @@ impl<'a> Drive<'a> {
             failover,
             measured: tally.recorder.finish(self.ended_ns.min(now).max(started_ns)),
             checked,
+            transactions: self.run.transactions.map(|protocol| (protocol.number(), tally.commits)),
             records_sent: tally.records_sent,
             records_acked: tally.records_acked,
             unanswered: tally.unanswered,

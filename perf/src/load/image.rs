@@ -25,6 +25,9 @@ use super::stamp::{STAMP_BYTES, Stamp};
 /// Bytes of a key, where keys are sent: a number, little-endian.
 pub(super) const KEY_BYTES: usize = 8;
 
+/// The bit among a batch's attributes.
+const TRANSACTIONAL: i16 = 1 << 4;
+
 /// What all images of a run have in common: the bytes that fill values.
 #[derive(Debug)]
 pub(super) struct Filler {
@@ -63,6 +66,7 @@ pub(super) struct Sender {
     pub(super) epoch: i16,
     /// Number of the first record, −1 for none.
     pub(super) base_sequence: i32,
+    pub(super) is_transactional: bool,
 }
 
 /// One batch and its buffer.
@@ -184,7 +188,8 @@ fn write_header(batch: &mut [u8], sender: Sender, timestamp_ms: i64, codec: Code
     batch[8..12].copy_from_slice(&length.to_be_bytes());
     batch[12..16].copy_from_slice(&(-1i32).to_be_bytes());
     batch[16] = MAGIC as u8;
-    batch[21..23].copy_from_slice(&codec_id(codec).to_be_bytes());
+    let attributes = codec_id(codec) | if sender.is_transactional { TRANSACTIONAL } else { 0 };
+    batch[21..23].copy_from_slice(&attributes.to_be_bytes());
     batch[23..27].copy_from_slice(&(count - 1).to_be_bytes());
     batch[27..35].copy_from_slice(&timestamp_ms.to_be_bytes());
     batch[35..43].copy_from_slice(&timestamp_ms.to_be_bytes());
@@ -244,7 +249,11 @@ mod tests {
             let stamp = Stamp { run: 7, producer: 3, sequence, planned_ns: sequence * 10 };
             image.push(&stamp, keyed.then_some(sequence + 100), value_bytes, &filler);
         }
-        image.seal(Sender { id: 5, epoch: 1, base_sequence: 40 }, 1_700_000_000_000, codec);
+        image.seal(
+            Sender { id: 5, epoch: 1, base_sequence: 40, is_transactional: false },
+            1_700_000_000_000,
+            codec,
+        );
         let batch = image.bytes();
         assert!(crc_matches(batch));
         let header = BatchHeader::peek(batch).expect("a header");
@@ -302,7 +311,7 @@ mod tests {
         while image.fits(1_024, false) {
             image.push(&stamp, None, 1_024, &filler);
         }
-        image.seal(Sender { id: -1, epoch: -1, base_sequence: -1 }, 0, Codec::None);
+        image.seal(Sender { id: -1, epoch: -1, base_sequence: -1, is_transactional: false }, 0, Codec::None);
         assert!(image.bytes().len() <= 16 << 10 && image.bytes().len() + 1_100 > 16 << 10);
         assert!(Image::new(10, true).fits(1_024, false));
     }

@@ -119,7 +119,7 @@ impl Leaders {
     }
 
     /// All addresses, those first who lead something: they were there a moment ago.
-    fn addresses(&self) -> Vec<String> {
+    pub(super) fn addresses(&self) -> Vec<String> {
         let (leading, others): (Vec<usize>, Vec<usize>) =
             (0..self.nodes()).partition(|node| !self.led[*node].is_empty());
         leading.into_iter().chain(others).map(|node| self.address(node).to_string()).collect()

@@ -20,6 +20,7 @@
 //! | `touch` | the first record of each partition, before anything else |
 //! | `producer`, `consumer` | the two sides of the load, driven by the loop |
 //! | `delivery`, `waiting` | a producer's batches on their way, and those that wait for a leader |
+//! | `transaction`, `coordinator` | a producer's transactions, and its way to who commits them |
 //! | `leaders`, `failover` | who leads each partition, and what happens when that changes under load |
 //! | `drive` | the loop: one thread, busy, all sockets |
 //! | `prepare` | what precedes the load: first records, preload, the maximum of which a share is asked |
@@ -40,6 +41,7 @@ pub mod check;
 pub mod client;
 pub mod clock;
 mod consumer;
+mod coordinator;
 pub(crate) mod cpus;
 mod delay;
 mod delivery;
@@ -65,6 +67,7 @@ mod socket;
 pub mod stamp;
 mod stream;
 mod touch;
+mod transaction;
 mod waiting;
 pub mod warm;
 
@@ -102,6 +105,15 @@ pub enum LoadError {
         /// Why.
         code: ErrorCode,
     },
+    /// A request of a transaction was refused for good.
+    #[error("a transaction was refused: {}", code.name())]
+    Transaction {
+        /// Why.
+        code: ErrorCode,
+    },
+    /// The last transactions stayed open, so that readers cannot come to the end.
+    #[error("the broker did not commit the last transactions in time")]
+    Uncommitted,
     /// No common version.
     #[error("the broker speaks no version of {api:?} that this build speaks")]
     NoVersion {

@@ -9,7 +9,7 @@ use super::check::Findings;
 use super::interval::Counts;
 use super::plan::Pace;
 use super::prepare::Setup;
-use super::recorder::Measured;
+use super::recorder::{Commits, Measured};
 use super::warm::WarmUp;
 
 /// What a run is doing.
@@ -66,6 +66,8 @@ pub struct Failover {
 pub struct Outcome {
     /// Figures of the window.
     pub measured: Measured,
+    /// With transactions: their protocol, 1 or 2, and those of the window.
+    pub transactions: Option<(u8, Commits)>,
     /// The data check, over everything sent.
     pub findings: Findings,
     /// Whether what was sent was also read.

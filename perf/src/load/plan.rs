@@ -24,6 +24,18 @@ pub const STREAMS_MAX: usize = 1 << 22;
 /// The longest round trip that can be added. A run ends where nothing moves for ten seconds.
 pub const RTT_MAX: Duration = Duration::from_secs(5);
 
+/// The longest time that a transaction takes records: half of the time-out that Kafka's clients ask for.
+pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// When a producer commits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransactionSize {
+    /// After so many records, or [`TRANSACTION_TIME_MAX`].
+    Records(u64),
+    /// So long after the transaction began.
+    Time(Duration),
+}
+
 /// What is measured.
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
@@ -274,6 +286,8 @@ pub struct Plan {
     pub codec: Codec,
     /// Whether producers ask for an id and number their batches.
     pub idempotence: bool,
+    /// Producers send in transactions of this size, and consumers read what is committed.
+    pub transaction: Option<TransactionSize>,
     /// Load before the window, not measured but checked; with a rule, its least length.
     pub warm_up: Duration,
     /// When the broker counts as warm; `None`: after `warm_up`.
@@ -353,6 +367,12 @@ pub enum PlanError {
     IdempotenceNeedsAll,
     #[error("idempotent producers may have at most 5 requests in flight; use --depth 5 or less")]
     IdempotenceDepth,
+    #[error(
+        "transactions need idempotent producers: --acks all, --depth 5 or less, and no --idempotence false"
+    )]
+    TransactionNeedsIdempotence,
+    #[error("a transaction has at least one record or 1 ms, and at most {} s; change --transactional", TRANSACTION_TIME_MAX.as_secs())]
+    TransactionSize,
     #[error("a closed loop needs an answer to wait for; use --acks 1 or all, or give a rate with --rate")]
     ClosedWithoutAcks,
 }
@@ -387,6 +407,7 @@ impl Plan {
         range("--batch-records", self.batch_records as usize, 1, 1 << 20)?;
         range("--keys", self.keys as usize, 0, self.key_spread.keys_max())?;
         self.check_pace()?;
+        self.check_transaction()?;
         if self.catch_up > 0 && (self.mode != Mode::Both || self.preload_bytes == 0) {
             return Err(PlanError::CatchUp);
         }
@@ -418,6 +439,18 @@ impl Plan {
             return Err(PlanError::ClosedWithoutAcks);
         }
         Ok(())
+    }
+
+    fn check_transaction(&self) -> Result<(), PlanError> {
+        let lengths = Duration::from_millis(1)..=TRANSACTION_TIME_MAX;
+        match self.transaction {
+            Some(TransactionSize::Records(0)) => Err(PlanError::TransactionSize),
+            Some(TransactionSize::Time(length)) if !lengths.contains(&length) => {
+                Err(PlanError::TransactionSize)
+            }
+            Some(_) if !self.idempotence => Err(PlanError::TransactionNeedsIdempotence),
+            _ => Ok(()),
+        }
     }
 
     fn check_pace(&self) -> Result<(), PlanError> {

@@ -18,6 +18,7 @@ use super::random::Random;
 use super::run::{Run, Tally};
 use super::schedule::{Schedule, Shape, Stage};
 use super::stamp::Stamp;
+use super::transaction::{NextRecord, Transactor};
 use super::waiting::Batch;
 
 /// A send is late when it leaves this long after its plan although the connection was free.
@@ -60,11 +61,18 @@ pub(super) struct Producer {
     sticky: usize,
     id: i64,
     epoch: i16,
+    /// With transactions: then it has the id and the epoch.
+    transactor: Option<Box<Transactor>>,
 }
 
 impl Producer {
     /// A producer without connections.
-    pub(super) fn new(index: usize, run: &Run, identity: Option<(i64, i16)>) -> Producer {
+    pub(super) fn new(
+        index: usize,
+        run: &Run,
+        identity: Option<(i64, i16)>,
+        transactor: Option<Transactor>,
+    ) -> Producer {
         let (id, epoch) = identity.unwrap_or((-1, -1));
         let mut random = Random::new(run.plan.seed ^ (index as u64 + 1).wrapping_mul(0x5851_F42D_4C95_7F2D));
         // Producers that go through all keys in turn start at different ones.
@@ -72,7 +80,7 @@ impl Producer {
         let draw = draw(run, drawn, &mut random);
         Producer {
             index,
-            way: Delivery::new(index, identity.is_some()),
+            way: Delivery::new(index, run),
             schedule: None,
             random,
             draw,
@@ -82,10 +90,11 @@ impl Producer {
             sticky: index * run.plan.partitions / run.plan.producers,
             id,
             epoch,
+            transactor: transactor.map(Box::new),
         }
     }
 
-    /// Its id and epoch, if it has one.
+    /// Its id and epoch, if it has one and no transactions.
     pub(super) fn identity(&self) -> Option<(i64, i16)> {
         (self.id >= 0).then_some((self.id, self.epoch))
     }
@@ -115,7 +124,8 @@ impl Producer {
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), LoadError> {
-        self.way.send_waiting(run, tally)?;
+        self.way.send_waiting(run, tally, now_ns)?;
+        self.transact(run, tally, now_ns, end_ns)?;
         match run.pace {
             Pace::Open { .. } => self.tick_open(run, tally, now_ns, end_ns),
             Pace::Closed if now_ns < end_ns => self.tick_closed(run, tally, now_ns),
@@ -124,10 +134,35 @@ impl Producer {
         }
     }
 
+    /// Begins and ends transactions.
+    fn transact(&mut self, run: &Run, tally: &mut Tally, now_ns: u64, end_ns: u64) -> Result<(), LoadError> {
+        let Some(transactor) = &mut self.transactor else { return Ok(()) };
+        let next = match self.schedule.as_ref().map_or(now_ns, Schedule::due_ns) {
+            due_ns if due_ns >= end_ns || tally.bytes_sent >= run.bytes_max => NextRecord::Never,
+            due_ns if due_ns > now_ns => NextRecord::Later,
+            _ => NextRecord::Now,
+        };
+        if !transactor.has_room() && !transactor.is_idle() {
+            self.way.resume(now_ns);
+        }
+        transactor.step(run, tally, next, self.way.is_clear(), now_ns)
+    }
+
+    /// Whether no transaction keeps the next record back.
+    fn may_push(&self) -> bool {
+        self.transactor.as_ref().is_none_or(|transactor| transactor.has_room())
+    }
+
+    /// Whether something is still to be committed.
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.transactor.as_ref().is_some_and(|transactor| !transactor.is_idle())
+    }
+
     fn tick_open(&mut self, run: &Run, tally: &mut Tally, now_ns: u64, end_ns: u64) -> Result<(), LoadError> {
         while let Some(due_ns) = self.schedule.as_ref().map(Schedule::due_ns)
             && due_ns <= now_ns
             && due_ns < end_ns
+            && self.may_push()
             && tally.bytes_sent < run.bytes_max
         {
             let partition = self.partition(run);
@@ -154,6 +189,7 @@ impl Producer {
             }
         }
         let linger_ns = run.plan.linger.as_nanos() as u64;
+        let flush_ns = self.transactor.as_ref().and_then(|t| t.flushing_since()).unwrap_or(end_ns);
         let mut at = 0;
         while let Some(&(partition, first_sequence)) = self.ages.get(at) {
             let Some(open) = self.open[partition].as_ref().filter(|o| o.first_sequence == first_sequence)
@@ -166,7 +202,8 @@ impl Producer {
                 at += 1;
                 continue;
             }
-            let due_ns = open.full_ns.unwrap_or(u64::MAX).min(open.first_planned_ns + linger_ns).min(end_ns);
+            let due_ns =
+                open.full_ns.unwrap_or(u64::MAX).min(open.first_planned_ns + linger_ns).min(flush_ns);
             if due_ns > now_ns || !self.send(run, tally, partition, due_ns, now_ns)? {
                 return Ok(());
             }
@@ -177,6 +214,7 @@ impl Producer {
     fn tick_closed(&mut self, run: &Run, tally: &mut Tally, now_ns: u64) -> Result<(), LoadError> {
         for node in 0..run.leaders.nodes() {
             while tally.bytes_sent < run.bytes_max
+                && self.may_push()
                 && let Some(partition) = self.way.turn(run, node)
             {
                 loop {
@@ -185,7 +223,7 @@ impl Producer {
                     }
                     self.push(run, tally, partition, now_ns);
                     let open = self.open[partition].as_ref().expect("a record was pushed");
-                    if !open.image.fits(self.draw.value_bytes, run.plan.keys > 0) {
+                    if !open.image.fits(self.draw.value_bytes, run.plan.keys > 0) || !self.may_push() {
                         break;
                     }
                 }
@@ -239,6 +277,9 @@ impl Producer {
         open.bytes += bytes;
         tally.records_sent += 1;
         tally.bytes_sent += bytes;
+        if let Some(transactor) = &mut self.transactor {
+            transactor.take_record();
+        }
         self.drawn += 1;
         self.draw = draw(run, self.drawn, &mut self.random);
     }
@@ -291,7 +332,10 @@ impl Producer {
         let records = image.count() as u64;
         // Sequence numbers of a producer wrap at 2^31 (KIP-98).
         let base_sequence = if self.id < 0 { -1 } else { (first_sequence & 0x7FFF_FFFF) as i32 };
-        let sender = Sender { id: self.id, epoch: self.epoch, base_sequence };
+        let sender = match &mut self.transactor {
+            Some(transactor) => transactor.seal(partition, records),
+            None => Sender { id: self.id, epoch: self.epoch, base_sequence, is_transactional: false },
+        };
         image.seal(sender, tally.wall_ms, run.plan.codec);
         Batch {
             correlation_id: 0,
@@ -310,7 +354,7 @@ impl Producer {
     pub(super) fn is_drained(&self, run: &Run, tally: &Tally, end_ns: u64) -> bool {
         let planned =
             self.schedule.as_ref().is_none_or(|s| s.due_ns() >= end_ns) || tally.bytes_sent >= run.bytes_max;
-        planned && self.open.iter().all(Option::is_none) && self.way.is_clear()
+        planned && self.open.iter().all(Option::is_none) && self.way.is_clear() && !self.is_in_transaction()
     }
 
     /// Gives up what is not acknowledged at `now_ns`, and what was planned before `end_ns` but never sent. All of it took

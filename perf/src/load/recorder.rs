@@ -59,6 +59,12 @@ impl Recorder {
         }
     }
 
+    /// Whether what happens at `now_ns` counts.
+    #[must_use]
+    pub fn measures(&self, now_ns: u64) -> bool {
+        self.window.contains(&now_ns)
+    }
+
     /// The window ends early: what happens from `end_ns` on was not measured.
     pub fn end_at(&mut self, end_ns: u64) {
         self.window.end = self.window.end.min(end_ns).max(self.window.start);
@@ -105,6 +111,31 @@ impl Recorder {
         self.intervals.iter().for_each(|interval| whole.add(interval));
         let wall = Duration::from_nanos(end.saturating_sub(self.window.start));
         Measured { wall, counts: whole.counts, latency: whole.latency, intervals: self.intervals }
+    }
+}
+
+/// Transactions whose commits were answered within the window.
+#[derive(Clone, Debug)]
+pub struct Commits {
+    /// Records in them.
+    pub records: u64,
+    /// Requests that were refused for now, and sent again.
+    pub retries: u64,
+    /// From EndTxn to its answer, ns.
+    pub commit: Histogram<u64>,
+    /// From the moment that a transaction takes no more records to that answer, ns.
+    pub pause: Histogram<u64>,
+}
+
+impl Commits {
+    pub(super) fn new() -> Commits {
+        Commits { records: 0, retries: 0, commit: latency_histogram(), pause: latency_histogram() }
+    }
+
+    pub(super) fn record(&mut self, records: u64, commit_ns: u64, pause_ns: u64) {
+        self.records += records;
+        record(&mut self.commit, commit_ns.min(LATENCY_NS_MAX));
+        record(&mut self.pause, pause_ns.min(LATENCY_NS_MAX));
     }
 }
 

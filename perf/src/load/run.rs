@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
-use wire::ErrorCode;
+use wire::{ApiKey, ErrorCode};
 
+use super::LoadError;
 use super::check::{Checker, Findings, Ledger};
+use super::client::Versions;
 use super::image::Filler;
 use super::keys::Keys;
 use super::leaders::Leaders;
 use super::plan::{Expiry, Pace, Plan};
-use super::recorder::Recorder;
+use super::recorder::{Commits, Recorder};
 
 /// Facts of a run.
 #[derive(Debug)]
@@ -27,9 +29,52 @@ pub(super) struct Run {
     pub(super) fetch_version: i16,
     /// `None` from brokers that cannot say where a log starts.
     pub(super) offsets_version: Option<i16>,
+    /// `None` in a run without transactions.
+    pub(super) transactions: Option<TransactionProtocol>,
     pub(super) leaders: Leaders,
     pub(super) filler: Filler,
     pub(super) keys: Keys,
+}
+
+impl Run {
+    /// It begins with the topic, so that one prefix serves the ACLs of both.
+    pub(super) fn transactional_id(&self, producer: usize) -> String {
+        format!("{}-{producer}", self.plan.topic)
+    }
+}
+
+/// The versions of requests, by which a broker tells the two protocols of transactions apart.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TransactionProtocol {
+    pub(super) produce_version: i16,
+    pub(super) end_version: i16,
+    /// Of AddPartitionsToTxn; `None` in the second protocol, where a partition joins with its first batch (KIP-890).
+    pub(super) add_version: Option<i16>,
+}
+
+impl TransactionProtocol {
+    /// The second where the cluster has it, as Java's client chooses.
+    pub(super) fn choose(versions: &Versions) -> Result<TransactionProtocol, LoadError> {
+        // The last versions that clients send in the first.
+        const PRODUCE: i16 = 11;
+        const END: i16 = 4;
+        const ADD: i16 = 3;
+        let of = |api| versions.of(api).ok_or(LoadError::NoVersion { api });
+        let (produce_version, end_version) = (of(ApiKey::Produce)?, of(ApiKey::EndTxn)?);
+        if versions.transactions >= 2 && produce_version > PRODUCE && end_version > END {
+            return Ok(TransactionProtocol { produce_version, end_version, add_version: None });
+        }
+        Ok(TransactionProtocol {
+            produce_version: produce_version.min(PRODUCE),
+            end_version: end_version.min(END),
+            add_version: Some(of(ApiKey::AddPartitionsToTxn)?.min(ADD)),
+        })
+    }
+
+    /// 1 or 2.
+    pub(super) fn number(self) -> u8 {
+        if self.add_version.is_some() { 1 } else { 2 }
+    }
 }
 
 /// Readers that share the partitions among them, and what they found.
@@ -44,6 +89,7 @@ pub(super) struct Group {
 #[derive(Debug)]
 pub(super) struct Tally {
     pub(super) recorder: Recorder,
+    pub(super) commits: Commits,
     /// One for each group of readers, in the order in which they began.
     pub(super) groups: Vec<Group>,
     run_id: u32,
@@ -77,6 +123,7 @@ impl Tally {
     pub(super) fn new(run_id: u32, plan: &Plan) -> Tally {
         Tally {
             recorder: Recorder::new(u64::MAX, u64::MAX, plan.interval),
+            commits: Commits::new(),
             groups: Vec::new(),
             run_id,
             partitions: plan.partitions,
@@ -146,6 +193,11 @@ impl Tally {
     pub(super) fn waited(&mut self, partition: usize, ns: u64) {
         let longest = self.waits.entry(partition).or_default();
         *longest = ns.max(*longest);
+    }
+
+    /// A request of a transaction is sent again.
+    pub(super) fn retried(&mut self, now_ns: u64) {
+        self.commits.retries += u64::from(self.recorder.measures(now_ns));
     }
 
     pub(super) fn refused(&mut self, error: ErrorCode, records: u64) {

@@ -126,7 +126,7 @@ fn first_batch(run: &Run, identity: Option<(i64, i16)>, partition: usize) -> Vec
     image.push(&stamp, key, run.plan.sizes.max, &run.filler);
     let (id, epoch) = identity.unwrap_or((-1, -1));
     let base_sequence = if id < 0 { -1 } else { 0 };
-    image.seal(Sender { id, epoch, base_sequence }, wall_ms(), run.plan.codec);
+    image.seal(Sender { id, epoch, base_sequence, is_transactional: false }, wall_ms(), run.plan.codec);
     image.bytes().to_vec()
 }
 

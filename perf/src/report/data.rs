@@ -205,11 +205,25 @@ pub struct LoadSettings {
     pub compression: String,
     /// Whether producers are idempotent.
     pub idempotence: bool,
+    /// When producers commit: a number of records, or a time with its unit. `None` without transactions.
+    #[serde(default)]
+    pub transaction: Option<String>,
     /// `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`; `None` for plain text without a login.
     #[serde(default)]
     pub security: Option<String>,
     /// Seed of arrivals, sizes, keys and payloads.
     pub seed: u64,
+}
+
+impl LoadSettings {
+    /// Transactions and security for a line of words, each behind ` · `; empty for a load without them.
+    #[must_use]
+    pub fn extras(&self) -> String {
+        let unit = |size: &str| if size.ends_with(char::is_alphabetic) { "" } else { " records" };
+        let transactions =
+            self.transaction.iter().map(|size| format!(" · transactions of {size}{}", unit(size)));
+        transactions.chain(self.security.iter().map(|protocol| format!(" · {protocol}"))).collect()
+    }
 }
 
 /// What an acknowledgement meant.

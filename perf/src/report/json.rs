@@ -15,6 +15,7 @@ use super::data::{
     MachineFingerprint, Profile, Setting, Setup, Share, SloResult, Verdict, WarmUpFacts,
 };
 use super::quantile::{LADDER, carried_ns};
+use super::units;
 use crate::load::check::Findings;
 
 /// The whole document.
@@ -62,6 +63,9 @@ pub struct Document {
     pub end_to_end_us: Option<Percentiles>,
     /// Fetch request to its complete answer.
     pub fetch_us: Option<Percentiles>,
+    /// What was committed, and what that cost; `None` without transactions.
+    #[serde(default)]
+    pub transactions: Option<Transactions>,
     /// The data check.
     pub check: Check,
     /// Whether the generator kept its plan.
@@ -92,6 +96,51 @@ pub struct Document {
     pub settings: Vec<Setting>,
     /// The window cut into intervals.
     pub intervals: Vec<IntervalDocument>,
+}
+
+/// Transactions whose commits were answered within the window.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Transactions {
+    /// 1, or 2 for that of KIP-890.
+    pub protocol: u8,
+    /// How many.
+    pub commits: u64,
+    /// The same over the window's wall clock.
+    pub commits_per_s: f64,
+    /// Records in them.
+    pub records: u64,
+    /// The same over the window's wall clock.
+    pub records_per_s: f64,
+    /// Requests that were sent again, mostly because the transaction before was not complete yet.
+    pub retries: u64,
+    /// From EndTxn to its answer.
+    pub commit_us: Option<Percentiles>,
+    /// From the moment that a transaction takes no more records to that answer: what `commitTransaction` takes.
+    pub pause_us: Option<Percentiles>,
+    /// The share of their time that producers spent in these pauses, 0 to 1.
+    pub pause_share: f64,
+}
+
+impl Transactions {
+    /// Its latencies: name, figures and meaning.
+    pub fn rows(&self) -> impl Iterator<Item = (&'static str, Percentiles, &'static str)> {
+        let rows =
+            [("commit", self.commit_us, "asked→committed"), ("pause", self.pause_us, "full→committed")];
+        rows.into_iter().filter_map(|(name, figures, meaning)| Some((name, figures?, meaning)))
+    }
+
+    /// The rest in one line.
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        format!(
+            "{} records/s committed · {} commits/s · producers pause {} of their time · {} retries · protocol {}",
+            units::grouped(self.records_per_s.round() as u64),
+            units::significant(self.commits_per_s),
+            units::percent(self.pause_share),
+            units::grouped(self.retries),
+            self.protocol,
+        )
+    }
 }
 
 /// What an acknowledgement meant, and its sentence.

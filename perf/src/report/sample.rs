@@ -16,7 +16,7 @@ use super::data::{
 };
 use super::disk::{DiskInterval, DiskUse, DiskWork};
 use super::floors::rounded;
-use super::json::{Check, Document, Percentiles, Produce, Rates, Validity};
+use super::json::{Check, Document, Percentiles, Produce, Rates, Transactions, Validity};
 use super::profile::{Hot, Profile};
 use super::stages::{BrokerStages, CoreBusy, Mark, MarkKind, StageTime};
 use super::{Run, calendar, data};
@@ -186,6 +186,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         },
         cluster: Some(cluster(records)),
         failover: Some(failover()),
+        transactions: Some(transactions(records)),
         floors: Some(floors()),
         share_of_floor: shares(),
         profile: Some(profile()),
@@ -204,6 +205,22 @@ fn cluster(records: u64) -> Cluster {
     let arrivals = Arrivals::Poisson { records_per_s: RATE as f64 };
     let replication = Some(Replication::of(arrivals, side(262.0), side(391.0)));
     Cluster { brokers: 3, replicas: 3, cpus: 2, replication }
+}
+
+/// Four producers that commit ten times a second.
+fn transactions(records: u64) -> Transactions {
+    let commits = 40 * SECONDS;
+    Transactions {
+        protocol: 2,
+        commits,
+        commits_per_s: 40.0,
+        records,
+        records_per_s: RATE as f64,
+        retries: 0,
+        commit_us: Some(spread(410.0, commits)),
+        pause_us: Some(spread(750.0, commits)),
+        pause_share: 0.009,
+    }
 }
 
 /// One of them dies, and the others take over.
@@ -464,6 +481,7 @@ fn load() -> LoadSettings {
         compression: "none".to_string(),
         idempotence: true,
         security: None,
+        transaction: Some("100ms".to_string()),
         seed: 7,
     }
 }

@@ -8,7 +8,7 @@ use super::Run;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
-use super::json::Document;
+use super::json::{Document, Percentiles, Transactions};
 use super::quantile::{LADDER, carried_ns};
 use super::{terminal, units, validity};
 
@@ -25,7 +25,13 @@ pub fn summary(run: &Run) -> String {
     let document = &run.document;
     table(&mut out, &run.latency);
     one_replica(&mut out, document);
+    for (name, figures, meaning) in document.transactions.iter().flat_map(Transactions::rows) {
+        row(&mut out, name, figures, meaning);
+    }
     throughput(&mut out, document);
+    if let Some(transactions) = &document.transactions {
+        let _ = writeln!(out, " txn {}", transactions.sentence());
+    }
     disk(&mut out, document);
     check(&mut out, document);
     sentences(document).iter().for_each(|line| out.push_str(&format!(" {line}\n")));
@@ -66,11 +72,15 @@ fn table(out: &mut String, latency: &LatencySet) {
 fn one_replica(out: &mut String, document: &Document) {
     let both = document.cluster.as_ref().and_then(|cluster| cluster.replication.as_ref());
     let Some(figures) = both.and_then(|both| both.without.response_us) else { return };
+    row(out, "1 replica", figures, "planned→acked without replication");
+}
+
+fn row(out: &mut String, name: &str, figures: Percentiles, meaning: &str) {
     let cells = figures.ladder().into_iter().chain([Some(figures.max)]);
     let cell =
         |us: Option<f64>| us.map_or_else(|| "-".to_string(), |us| units::milliseconds((us * 1e3) as u64));
     let cells: String = cells.map(|us| format!("{:>9}", cell(us))).collect();
-    let _ = writeln!(out, " 1 replica{cells}  planned→acked without replication");
+    let _ = writeln!(out, " {name:9}{cells}  {meaning}");
 }
 
 fn throughput(out: &mut String, document: &Document) {

@@ -28,7 +28,7 @@ fn bench(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
 }
 
 /// Runs a bench of this length with its data and its report below `dir`.
-fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
+pub(crate) fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
     let (data, out) = (dir.join("data"), dir.join("run"));
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(["bench", "--json"])
@@ -48,7 +48,7 @@ fn bench_with(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
 }
 
 #[track_caller]
-fn is_clean(report: &serde_json::Value) {
+pub(crate) fn is_clean(report: &serde_json::Value) {
     let check = &report["check"];
     assert_eq!(check["sent"], check["read"], "{check}");
     for fault in ["lost", "duplicate", "reordered", "corrupt"] {

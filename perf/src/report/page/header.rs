@@ -57,7 +57,7 @@ fn load_words(document: &Document) -> String {
         plural(load.partitions, "partition"),
         plural(load.producers, "producer"),
         plural(load.consumers, "consumer"),
-        load.security.as_ref().map(|protocol| format!(" · {protocol}")).unwrap_or_default(),
+        load.extras(),
         if load.rtt_ms > 0.0 {
             format!(" · {} ms added to each round trip", load.rtt_ms)
         } else {

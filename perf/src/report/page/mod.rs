@@ -8,7 +8,7 @@
 //! | `load_curve` | one broker under several rates |
 //! | `ratios` | two sides held against each other: drawing and table, the same on both pages |
 //! | `shell` | what every page begins and ends with, and its size bound |
-//! | `header`, `facts`, `cluster`, `floors`, `stages`, `disk`, `profile`, `warm` | sections in words and tables |
+//! | `header`, `facts`, `cluster`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | sections in words and tables |
 //! | `axis`, `frame` | scales, ticks, the plot area |
 //! | `curve`, `timeline`, `heatmap`, `forest`, `slots`, `spread` | drawings, SVG made here |
 //! | `stacked` | wide tables as a phone shows them |
@@ -40,6 +40,7 @@ mod spread;
 mod stacked;
 mod stages;
 mod timeline;
+mod transactions;
 mod versus;
 mod versus_row;
 mod warm;

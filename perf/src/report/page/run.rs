@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
-use super::{cluster, disk, facts, floors, header, profile, shell, stages, timeline, warm};
+use super::{cluster, disk, facts, floors, header, profile, shell, stages, timeline, transactions, warm};
 use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
@@ -87,6 +87,7 @@ pub(super) fn page(run: &Run) -> String {
         &[
             header::header(document),
             percentiles(latency, document),
+            transactions::transactions(document),
             cluster::cluster(document),
             timelines(&intervals, document),
             heat(&intervals, document),

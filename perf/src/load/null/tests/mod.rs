@@ -93,6 +93,7 @@ fn plan(broker: &NullBroker) -> Plan {
         acks: Acks::All,
         codec: Codec::None,
         idempotence: false,
+        transaction: None,
         warm_up: Duration::from_millis(50),
         warm_rule: None,
         duration: Duration::from_millis(300),

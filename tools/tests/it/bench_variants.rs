@@ -1,0 +1,72 @@
+//! `ringlog bench` in transactions and over TLS.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::bench::{bench_with, directory, is_clean};
+
+/// The report of a short load whose every record was read.
+#[track_caller]
+fn checked(flags: &str) -> Value {
+    let line = format!("--warmup 0 --duration 500ms --producers 2 --partitions 3 {flags}");
+    let dir = directory();
+    std::fs::create_dir(dir.path().join("data")).unwrap();
+    let (_, report) = bench_with(dir.path(), &line.split(' ').collect::<Vec<_>>());
+    is_clean(&report);
+    report
+}
+
+#[test]
+fn a_transaction_has_as_many_records_as_was_asked_for() {
+    let report = checked("--transactional 40 --depth 5 --bytes 1GiB");
+    let transactions = &report["transactions"];
+    assert_eq!(transactions["protocol"], 2);
+    assert_eq!(
+        transactions["records"].as_u64(),
+        transactions["commits"].as_u64().map(|commits| commits * 40)
+    );
+    assert!(report["command_line"].as_str().unwrap().contains("--transactional 40"));
+}
+
+#[test]
+fn a_broker_without_the_second_protocol_gets_the_first() {
+    use wire::update_features::{FeatureUpdate, Request, Response};
+    const SAFE_DOWNGRADE: i8 = 2;
+    let broker = crate::harness::Broker::start(&[]);
+    let address = broker.addr().to_string();
+    let mut client = perf::load::client::Client::connect(&address, &Default::default()).unwrap();
+    let update = FeatureUpdate {
+        feature: "transaction.version",
+        max_version_level: 1,
+        upgrade_type: SAFE_DOWNGRADE,
+        ..Default::default()
+    };
+    let answer: Response<'_> =
+        client.call(&Request { feature_updates: vec![update], ..Default::default() }).unwrap();
+    assert_eq!(answer.error_code, wire::ErrorCode::None);
+    // No batch is full before its transaction ends.
+    let report =
+        checked(&format!("--brokers {address} --transactional 10ms --rate 500 --keys 9 --linger 1h"));
+    assert_eq!(
+        (&report["transactions"]["protocol"], &report["load"]["transaction"]),
+        (&1.into(), &"10ms".into())
+    );
+}
+
+#[test]
+fn what_does_not_go_together_is_refused() {
+    let dir = crate::harness::directory();
+    for (flags, says) in [
+        ("--transactional --acks 1", "--acks all"),
+        ("--transactional 0", "at least one record"),
+        ("--transactional 5m", "at most 30 s"),
+        ("--transactional --null", "keeps nothing"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let output =
+            command.arg("bench").args(flags.split(' ')).arg("--out").arg(dir.path()).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && said.contains(says), "{flags}: {said}");
+    }
+}
