@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal};
 
 use crate::load::cpus::cpus_of;
 use crate::process::{end_within, last_words, signal};
+use crate::security::certificate::Certificate;
 
 /// How long a broker may take to say that it is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -85,7 +86,7 @@ impl Broker {
         sets: &[String],
         log: &Path,
     ) -> anyhow::Result<Broker> {
-        Ok(all_ready(vec![Broker::launch(exe, data, cores, sets, log)?])?.remove(0))
+        Ok(all_ready(vec![Broker::launch(exe, data, cores, sets, None, log)?])?.remove(0))
     }
 
     /// Starts it without waiting: brokers of one cluster are ready together.
@@ -94,12 +95,19 @@ impl Broker {
         data: &Path,
         cores: &str,
         sets: &[String],
+        certificate: Option<&Certificate>,
         log: &Path,
     ) -> anyhow::Result<Starting> {
         let begun = Instant::now();
         let log_file = File::create(log).with_context(|| format!("create {}", log.display()))?;
         let mut command = Command::new(exe);
-        command.args(["serve", "--stop-at-eof", "--listen", "127.0.0.1:0", "--cores", cores]);
+        command.args(["serve", "--stop-at-eof", "--cores", cores]);
+        match certificate {
+            None => command.args(["--listen", "127.0.0.1:0"]),
+            Some(certificate) => command
+                .args(["--listen", "SSL://127.0.0.1:0", "--set"])
+                .arg(format!("ssl.keystore.location={}", certificate.path().display())),
+        };
         command.arg("--data").arg(data);
         // First: what the user sets comes later and counts.
         for set in std::iter::once("admin.listen=127.0.0.1:0").chain(sets.iter().map(String::as_str)) {

@@ -39,6 +39,9 @@ pub(super) fn check(settled: &Settled, args: &BenchArgs) -> Result<(), Usage> {
         () if plan.transaction.is_some() && args.null => {
             refuse("a broker that keeps nothing has no transactions; drop --transactional")
         }
+        () if plan.access.tls.is_some() && args.null => {
+            refuse("a broker that keeps nothing speaks no TLS; drop --tls")
+        }
         () if nodes > 1 && args.null => refuse("a broker that keeps nothing has no replicas; drop --nodes"),
         () if nodes > 1 && args.set.iter().any(ours) => {
             refuse("--nodes sets node.id, interbroker.listen and controller.quorum.voters itself; drop them")

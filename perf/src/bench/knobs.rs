@@ -133,6 +133,9 @@ pub struct Knobs {
     /// With --nodes: kill the broker that leads most partitions half-way; the report has the pause and what was lost
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub kill_one: Option<bool>,
+    /// Connect by TLS; a broker of our own gets a throw-away certificate
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub tls: Option<bool>,
     /// fetch.max.bytes of consumers [default: 1MiB]
     #[arg(long, value_name = "SIZE")]
     pub fetch_max_bytes: Option<Bytes>,

@@ -27,6 +27,8 @@ use crate::places;
 use crate::report::data::{BrokerFacts, LoadSettings, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::json::{Document, Produce};
 use crate::report::{Run, calendar, machine};
+use crate::security::SecurityArgs;
+use crate::security::certificate::Certificate;
 use crate::security::secrets::redacted;
 
 /// Progress that nobody has looked at yet; a watcher that lags misses some.
@@ -49,6 +51,8 @@ pub(super) struct Session {
     broker: BrokerFacts,
     brokers: Vec<String>,
     access: Access,
+    /// What brokers of our own show, with `--tls`.
+    certificate: Option<Certificate>,
     /// Why somebody's broker still has a topic of ours.
     left_behind: Option<anyhow::Error>,
     profiler: Option<Profiler>,
@@ -68,12 +72,7 @@ impl Session {
                 sets.iter().map(|set| redacted(set)).collect::<Vec<_>>().join(" ")
             );
         }
-        let access = if args.brokers.is_empty() { Access::default() } else { args.security.read()?.access };
-        if args.brokers.is_empty() && args.security.is_given() {
-            eprintln!(
-                "note    --command-config and -X are for --brokers, and not used with a broker of our own"
-            );
-        }
+        let (access, certificate) = access(&args, &file)?;
         let machine = machine::fingerprint(&args.data);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
         let out = args.out.clone().unwrap_or_else(|| places::report(&run_id));
@@ -91,6 +90,7 @@ impl Session {
             broker,
             brokers,
             access,
+            certificate,
             left_behind: None,
             profiler,
         })
@@ -136,7 +136,7 @@ impl Session {
 
     /// Starts the broker, if it is ours; `settled` is the largest load that it will get.
     pub(super) fn start(&mut self, settled: &Settled) -> anyhow::Result<()> {
-        let target = Target::start(&self.args, settled, &self.run_id, &self.out)?;
+        let target = Target::start(&self.args, settled, self.certificate.as_ref(), &self.run_id, &self.out)?;
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
         self.target = Some(target);
@@ -271,6 +271,22 @@ impl Session {
         self.stop.store(true, Ordering::Relaxed);
         stopped
     }
+}
+
+/// How the load gets in, and the certificate that brokers of our own need for that.
+fn access(args: &BenchArgs, file: &Knobs) -> anyhow::Result<(Access, Option<Certificate>)> {
+    let tls = args.knobs.tls.or(file.tls);
+    if !args.brokers.is_empty() {
+        let mut security = args.security.clone();
+        security.properties.extend(tls.map(|tls| format!("tls.enabled={tls}")));
+        return Ok((security.read()?.access, None));
+    }
+    if args.security.is_given() {
+        eprintln!("note    --command-config and -X are for --brokers; a broker of our own takes --tls");
+    }
+    let certificate = (tls == Some(true)).then(Certificate::new).transpose()?;
+    let properties = certificate.iter().map(Certificate::trust).collect();
+    Ok((SecurityArgs { command_config: None, properties }.read()?.access, certificate))
 }
 
 fn payload(file: &Path) -> anyhow::Result<Payload> {

@@ -141,6 +141,8 @@ pub fn settle(flags: &Knobs, file: &Knobs, topic: String) -> Settled {
     let catch_up = p.maybe("catch-up", |k| &k.catch_up).unwrap_or(0);
     let nodes = p.maybe("nodes", |k| &k.nodes).unwrap_or(1);
     let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
+    // Noted for the report; the session makes the connections.
+    p.maybe("tls", |k| &k.tls);
     let replicas = if nodes > 1 { REPLICAS } else { -1 };
     let acks = p.pick("acks", |k| &k.acks, || AcksWord(Acks::All)).0;
     let transaction = p.maybe("transactional", |k| &k.transactional);

@@ -18,6 +18,7 @@ use crate::load::null::NullBroker;
 use crate::load::plan::Plan;
 use crate::load::setup::{delete_topic, topic_configs};
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
+use crate::security::certificate::Certificate;
 
 /// A broker under load.
 #[derive(Debug)]
@@ -60,6 +61,7 @@ impl Target {
     pub(super) fn start(
         args: &BenchArgs,
         settled: &Settled,
+        certificate: Option<&Certificate>,
         run_id: &str,
         out: &Path,
     ) -> anyhow::Result<Target> {
@@ -110,7 +112,7 @@ impl Target {
             };
             let sets = [&args.set[..], &more[..]].concat();
             let log = out.join(format!("broker{number}.log"));
-            starting.push(Broker::launch(&exe, &data.path, &cores, &sets, &log)?);
+            starting.push(Broker::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
             places.push(data);
         }
         let brokers = all_ready(starting)?.into_iter();

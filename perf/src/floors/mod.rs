@@ -12,7 +12,7 @@
 //! | `cores` | who runs where |
 //! | `disk` | direct writes, reads, overwrite + flush |
 //! | `network` | round trip and stream over loopback |
-//! | `processor` | CRC-32C and copy |
+//! | `processor` | CRC-32C, copy and AES-GCM |
 //! | `echo` | durable echo: receive, write, flush, reply; the least that any durable broker must do |
 //! | `share` | our figures beside the floors that bound them |
 //! | `table` | the terminal's view |

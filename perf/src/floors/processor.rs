@@ -1,8 +1,10 @@
-//! What one core does with bytes that it already has: checksum and copy.
+//! What one core does with bytes that it already has: checksum, copy and cipher.
 
 use std::hint::black_box;
 use std::io;
 use std::time::Duration;
+
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
 use super::aligned::Aligned;
 use super::budget::Until;
@@ -12,6 +14,9 @@ use super::sample::Sample;
 /// Far above any cache of one core, so that a copy comes from memory and goes there.
 const REGION_BYTES: usize = 64 << 20;
 
+/// The most that one record of TLS holds.
+const TLS_RECORD_BYTES: usize = 16 << 10;
+
 /// What is done with each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Work {
@@ -19,6 +24,8 @@ pub(super) enum Work {
     Checksum,
     /// A copy from and to memory.
     Copy,
+    /// AES-256-GCM in place, record by record, by the crate that the broker uses: the cipher that the load and Java ask for first.
+    Encrypt,
 }
 
 /// Blocks of `bytes`, one after the other, on `core`.
@@ -32,12 +39,22 @@ pub(super) fn process(
     on_thread(core, || {
         let region = if work == Work::Copy { REGION_BYTES } else { bytes };
         let (from, mut to) = (Aligned::new(region), Aligned::new(region));
+        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &[1; 32]).expect("a key of 256 bits"));
         let mut sample = Sample::new();
         let mut until = Until::starting_now(time, bytes_max);
         while !until.is_over(sample.bytes) {
             match work {
                 Work::Checksum => {
                     black_box(crc32c::crc32c(black_box(&from[..bytes])));
+                    sample.count(1, bytes as u64);
+                }
+                Work::Encrypt => {
+                    for record in to.chunks_mut(TLS_RECORD_BYTES) {
+                        // Nothing here is secret, so one nonce will do.
+                        let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+                        let tag = key.seal_in_place_separate_tag(nonce, Aad::from([0; 5]), record);
+                        black_box(&tag.expect("a record is short enough"));
+                    }
                     sample.count(1, bytes as u64);
                 }
                 Work::Copy => {

@@ -147,6 +147,7 @@ fn stream(direction: Direction, block: usize) -> Spec {
 fn process(work: Work) -> Spec {
     let (id, label) = match work {
         Work::Checksum => ("crc32c", "CRC-32C, 1 MiB in cache"),
+        Work::Encrypt => ("aes_gcm", "AES-256-GCM, 16 KiB records in cache"),
         Work::Copy => ("copy", "memcpy, 1 MiB from and to memory"),
     };
     Spec::new(
@@ -205,7 +206,7 @@ pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<Spec> {
     for direction in [Direction::In, Direction::Out] {
         specs.extend([64 * KIB, MIB].map(|block| stream(direction, block)));
     }
-    specs.extend([process(Work::Checksum), process(Work::Copy)]);
+    specs.extend([process(Work::Checksum), process(Work::Copy), process(Work::Encrypt)]);
     specs.extend([
         echo(record_bytes, EchoPace::One(Wait::Block)),
         echo(record_bytes, EchoPace::One(Wait::Spin)),

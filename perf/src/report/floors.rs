@@ -52,7 +52,7 @@ pub enum FloorGroup {
     Disk,
     /// TCP over loopback.
     Network,
-    /// Checksum and copy on one core.
+    /// Checksum, copy and cipher on one core.
     Processor,
     /// Receive, write, flush, reply.
     Echo,

@@ -129,7 +129,10 @@ pub fn command(document: &Document, question: &str, changed: &[(&str, String)]) 
         let name = flag.split(' ').next().unwrap_or_default();
         let without = match question {
             "" => false,
-            "null" => matches!(name, "null" | "set" | "brokers" | "broker-binary" | "nodes" | "kill-one"),
+            "null" => {
+                matches!(name, "null" | "set" | "brokers" | "broker-binary" | "nodes" | "kill-one")
+                    || matches!(name, "tls" | "transactional" | "command-config" | "command-property")
+            }
             _ => name == "kill-one",
         };
         if chosen(name) && !(repaced && PACES.contains(&name)) && !without {

@@ -7,9 +7,11 @@
 //! | `secrets` | values that lie elsewhere; secrets out of the process list and of reports |
 //! | `tls` | values → whom to trust, and what to show |
 //! | `sasl` | values → mechanism and credentials |
+//! | `certificate` | a throw-away one for the lab's own brokers |
 //!
 //! Invariants: no error and no `Debug` quotes a secret; what asks for protection and cannot be honoured is refused.
 
+pub(crate) mod certificate;
 mod names;
 mod sasl;
 pub mod secrets;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 
 use super::document::{Side, SideDocument};
-use super::lab::Row;
+use super::lab::{Row, has_tls};
 use super::peer::{Mode, Peer};
 
 /// A walk that is cut off is walked again as a whole: it does not grow without end.
@@ -144,6 +144,9 @@ fn lanes<'a>(row: &'a Row, peers: &Peers) -> (Result<Lane<'a>, String>, Result<L
     let lane = |side, broker, word: &str, workload: &str, flags: &[String]| {
         let (peer, _) = &peers[&broker];
         match peer.mode(word) {
+            _ if has_tls(flags) && peer.start.tls.is_empty() => {
+                Err(format!("{} {} is described without TLS", peer.title, peer.version))
+            }
             Some(mode) => {
                 Ok(Lane { row, side, broker, document: side_document(peer, mode, workload, flags) })
             }

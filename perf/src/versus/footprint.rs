@@ -23,7 +23,7 @@ pub(super) fn run<'a>(
     stop: &AtomicBool,
 ) -> anyhow::Result<Value> {
     std::fs::create_dir_all(out)?;
-    let place = Place { logs: out.to_path_buf(), ..place.clone() };
+    let place = Place { logs: out.to_path_buf(), certificate: None, ..place.clone() };
     let running = Running::start(peer, home, &place, "footprint")?;
     let rested = Instant::now() + REST;
     while Instant::now() < rested && !stop.load(Ordering::Relaxed) {

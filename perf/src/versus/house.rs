@@ -117,6 +117,7 @@ impl House<'_> {
                 like: None,
                 bytes: WARM_BYTES,
                 address: running.address.clone(),
+                certificate: None,
                 pid: running.pid(),
                 name: format!("{} {}", peer.title, peer.version),
                 flushes: false,

@@ -90,6 +90,20 @@ pub(super) struct Row {
     pub(super) goal: Vec<Goal>,
 }
 
+impl Row {
+    /// Whether one of its loads connects by TLS.
+    pub(super) fn needs_tls(&self) -> bool {
+        has_tls(&self.flags)
+            || has_tls(&self.ours_flags)
+            || self.beside.iter().any(|beside| has_tls(&beside.flags))
+    }
+}
+
+/// Whether a load with these flags connects by TLS.
+pub(super) fn has_tls(flags: &[String]) -> bool {
+    flags.iter().any(|flag| flag == "--tls")
+}
+
 fn flushed() -> String {
     "flushed".to_string()
 }

@@ -10,6 +10,7 @@
 //! | `{run}` | a folder for the files of this start; gone afterwards |
 //! | `{data}` | an empty folder for its data; gone afterwards |
 //! | `{port}`, `{port2}`, `{port3}` | free ports of the loopback |
+//! | `{keystore}` | in `tls`: a PEM file with a key and its certificate for 127.0.0.1 |
 //! | `{cores}` | the CPUs that it is pinned to |
 //! | `{ringlog}` | this binary |
 
@@ -70,6 +71,9 @@ pub(super) struct Start {
     #[serde(default)]
     pub(super) prepare: Vec<Vec<String>>,
     pub(super) command: Vec<String>,
+    /// More arguments, by which it speaks TLS at `{port3}` besides; given only where a row needs that. Empty: it cannot.
+    #[serde(default)]
+    pub(super) tls: Vec<String>,
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
     /// How long until it must answer Metadata with a broker.

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -17,6 +18,7 @@ use crate::exit::Precondition;
 use crate::load::access::Access;
 use crate::load::client::Client;
 use crate::process::{Scratch, end_within, last_words};
+use crate::security::certificate::Certificate;
 
 /// How often a starting broker is asked whether it is there.
 const READY_POLL: Duration = Duration::from_millis(5);
@@ -35,6 +37,8 @@ pub(super) struct Place {
     pub(super) logs: PathBuf,
     /// CPUs, as in `0,2-3`.
     pub(super) cores: String,
+    /// What they show at a second port, where a row needs TLS.
+    pub(super) certificate: Option<Arc<Certificate>>,
 }
 
 /// Fetches a peer's packages unless they are there; returns where they are.
@@ -89,6 +93,8 @@ fn step_by(step: &[String], words: &Words, dir: &Path) -> anyhow::Result<()> {
 pub(super) struct Running {
     pub(super) peer: Peer,
     pub(super) address: String,
+    /// Where it speaks TLS, if its place has a certificate.
+    pub(super) tls_address: String,
     /// From start to the first answer that names a broker.
     pub(super) ready: Duration,
     child: Child,
@@ -120,6 +126,13 @@ impl Running {
         let mut command = Command::new(words.fill(program));
         command
             .args(arguments.iter().map(|argument| words.fill(argument)))
+            .args(
+                peer.start
+                    .tls
+                    .iter()
+                    .filter(|_| place.certificate.is_some())
+                    .map(|argument| words.fill(argument)),
+            )
             .envs(peer.start.env.iter().map(|(name, value)| (name, words.fill(value))))
             .current_dir(&run)
             .stdin(Stdio::null())
@@ -133,6 +146,7 @@ impl Running {
         let mut running = Running {
             peer: peer.clone(),
             address: format!("127.0.0.1:{port}"),
+            tls_address: words.fill("127.0.0.1:{port3}"),
             ready: Duration::ZERO,
             child,
             _place: scratch,
@@ -222,6 +236,9 @@ fn words(peer: &Peer, home: &Path, place: &Place, run: &Path, data: &Path) -> an
     words.set("data", data.to_string_lossy());
     words.set("ringlog", exe.to_string_lossy());
     words.set("cores", place.cores.clone());
+    if let Some(certificate) = &place.certificate {
+        words.set("keystore", certificate.path().to_string_lossy());
+    }
     for (word, port) in ["port", "port2", "port3"].into_iter().zip(&ports) {
         words.set(word, port.to_string());
     }
@@ -262,7 +279,13 @@ mod tests {
 
     fn place(dir: &Path) -> Place {
         let cpu = crate::load::cpus::usable_cpus()[0].to_string();
-        Place { homes: dir.join("homes"), data: dir.join("data"), logs: dir.to_path_buf(), cores: cpu }
+        Place {
+            homes: dir.join("homes"),
+            data: dir.join("data"),
+            logs: dir.to_path_buf(),
+            cores: cpu,
+            certificate: None,
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::chain::{Chain, Lane, Link};
 use super::document::{RowDocument, Side, SlotDocument, SlotTime};
 use super::house::House;
-use super::lab::{Kind, Row};
+use super::lab::{Kind, Row, has_tls};
 use super::process::Running;
 use super::quiet::Quiet;
 use super::slot::Load;
@@ -172,7 +172,8 @@ impl House<'_> {
     fn ceiling(&mut self, link: &Link<'_>, duration: Span) -> anyhow::Result<Option<f64>> {
         let row = link.row;
         let about_it = row.ours_flags.iter().any(|flag| flag == "--share-of-limit");
-        if !row.warm || row.kind != Kind::Load || about_it || link.theirs.is_err() {
+        // That broker speaks no TLS, and a ceiling in plain text would be too high.
+        if !row.warm || row.needs_tls() || row.kind != Kind::Load || about_it || link.theirs.is_err() {
             return Ok(None);
         }
         let load = format!("{} {}", link.ours.workload, link.ours.flags.join(" "));
@@ -239,7 +240,8 @@ impl House<'_> {
 
     fn load(&self, lane: &Lane<'_>, duration: Span, bytes: u64, out: &Path) -> anyhow::Result<Value> {
         let load = |running: &Running| {
-            let target = Target { address: &running.address, pid: running.pid() };
+            let address = if has_tls(&lane.document.flags) { &running.tls_address } else { &running.address };
+            let target = Target { address, pid: running.pid() };
             self.load_of(lane, target, duration, bytes)
         };
         match lane.row.kind {
@@ -261,6 +263,7 @@ impl House<'_> {
             like: self.warm_for.get(&(lane.broker, load_name(lane))).map(|path| &**path),
             bytes,
             address: target.address.to_string(),
+            certificate: self.place.certificate.as_deref().filter(|_| has_tls(&lane.document.flags)),
             pid: target.pid,
             name: lane.document.broker.clone(),
             flushes: lane.broker == Side::Ours && lane.document.flushed,

@@ -21,6 +21,7 @@ use crate::exit;
 use crate::load::clock;
 use crate::places;
 use crate::report::{calendar, machine, page};
+use crate::security::certificate::Certificate;
 
 /// The description of our own broker.
 const OURS: &str = "ringlog";
@@ -77,6 +78,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
         data: args.data.join("versus"),
         logs: out.clone(),
         cores: args.broker_cores.clone(),
+        certificate: rows.iter().any(|row| row.needs_tls()).then(Certificate::new).transpose()?.map(Arc::new),
     };
     match bench::leftovers::clear(&place.data) {
         0 => {}

@@ -15,6 +15,7 @@ use super::lab::Rule;
 use crate::bench::quantity::{Bytes, Span};
 use crate::bench::{Bench, generator_ceiling};
 use crate::process::{end_within, last_words, signal};
+use crate::security::certificate::Certificate;
 
 /// How often it is asked whether to go on.
 const LOOK: Duration = Duration::from_millis(100);
@@ -40,6 +41,8 @@ pub(super) struct Load<'a> {
     /// Bytes that it may write.
     pub(super) bytes: u64,
     pub(super) address: String,
+    /// What the broker shows there, if that is by TLS.
+    pub(super) certificate: Option<&'a Certificate>,
     pub(super) pid: u32,
     /// The broker's name in the report.
     pub(super) name: String,
@@ -78,6 +81,9 @@ impl Load<'_> {
         }
         for (name, value) in &self.topic {
             flag("topic-config", format!("{name}={value}"));
+        }
+        if let Some(certificate) = self.certificate {
+            flag("command-property", certificate.trust());
         }
         match self.core {
             Some(core) => all.extend(["--load-core".to_string(), core.to_string()]),
@@ -172,6 +178,7 @@ mod tests {
             like: Some(Path::new("earlier/report.json")),
             bytes: 3 << 30,
             address: "127.0.0.1:9".to_string(),
+            certificate: None,
             pid: 7,
             name: "Some Broker 1.0".to_string(),
             flushes: true,

@@ -55,12 +55,22 @@ fn a_broker_without_the_second_protocol_gets_the_first() {
 }
 
 #[test]
+fn batches_larger_than_any_buffer_pass_through_tls() {
+    let report = checked("--tls --depth 5 --batch-size 900KiB --bytes 12MiB");
+    assert_eq!(
+        (&report["load"]["security"], &report["durability"]["mode"]),
+        (&"SSL".into(), &"flushed".into())
+    );
+}
+
+#[test]
 fn what_does_not_go_together_is_refused() {
     let dir = crate::harness::directory();
     for (flags, says) in [
         ("--transactional --acks 1", "--acks all"),
         ("--transactional 0", "at least one record"),
         ("--transactional 5m", "at most 30 s"),
+        ("--tls --null", "keeps nothing"),
         ("--transactional --null", "keeps nothing"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));

@@ -1,0 +1,31 @@
+//! A key and its self-signed certificate for a broker that the lab starts on the loopback.
+
+use std::io::Write;
+use std::path::Path;
+
+use anyhow::Context;
+use tempfile::NamedTempFile;
+
+/// One PEM file, the broker's key store and the load's trust store. Only its owner can read it, and it goes with this value.
+#[derive(Debug)]
+pub(crate) struct Certificate(NamedTempFile);
+
+impl Certificate {
+    /// A new one for 127.0.0.1.
+    pub(crate) fn new() -> anyhow::Result<Certificate> {
+        let made =
+            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).context("make a certificate")?;
+        let mut file = NamedTempFile::with_suffix(".pem").context("create a file for a certificate")?;
+        write!(file, "{}{}", made.signing_key.serialize_pem(), made.cert.pem())?;
+        Ok(Certificate(file))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    /// The setting of a client that trusts it.
+    pub(crate) fn trust(&self) -> String {
+        format!("ssl.ca.location={}", self.path().display())
+    }
+}
