@@ -17,6 +17,7 @@ use super::target::Target;
 use super::watch::{Seen, Wanted, watch};
 use super::{BenchArgs, cluster, outcome, slo, words, workload};
 use crate::exit;
+use crate::load::access::Access;
 use crate::load::cpus::usable_cpus;
 use crate::load::null::KEEP_BYTES_MAX;
 use crate::load::plan::Payload;
@@ -26,6 +27,9 @@ use crate::places;
 use crate::report::data::{BrokerFacts, LoadSettings, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::json::{Document, Produce};
 use crate::report::{Run, calendar, machine};
+use crate::security::SecurityArgs;
+use crate::security::certificate::Certificate;
+use crate::security::secrets::redacted;
 
 /// Progress that nobody has looked at yet; a watcher that lags misses some.
 const PROGRESS_QUEUE: usize = 64;
@@ -46,6 +50,9 @@ pub(super) struct Session {
     target: Option<Target>,
     broker: BrokerFacts,
     brokers: Vec<String>,
+    access: Access,
+    /// What brokers of our own show, with `--tls`.
+    certificate: Option<Certificate>,
     /// Why somebody's broker still has a topic of ours.
     left_behind: Option<anyhow::Error>,
     profiler: Option<Profiler>,
@@ -60,8 +67,12 @@ impl Session {
         if args.brokers.is_empty() && !args.null {
             args.set.splice(0..0, sets);
         } else if !sets.is_empty() {
-            eprintln!("note    for brokers of our own only, and not set here: {}", sets.join(" "));
+            eprintln!(
+                "note    for brokers of our own only, and not set here: {}",
+                sets.iter().map(|set| redacted(set)).collect::<Vec<_>>().join(" ")
+            );
         }
+        let (access, certificate) = access(&args, &file)?;
         let machine = machine::fingerprint(&args.data);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
         let out = args.out.clone().unwrap_or_else(|| places::report(&run_id));
@@ -78,6 +89,8 @@ impl Session {
             target: None,
             broker,
             brokers,
+            access,
+            certificate,
             left_behind: None,
             profiler,
         })
@@ -103,6 +116,7 @@ impl Session {
         let second = || usable_cpus().get(1).copied().filter(|_| !self.args.unpinned);
         plan.core = self.args.load_core.or_else(second);
         plan.brokers.clone_from(&self.brokers);
+        plan.access = self.access.clone();
         if let Some(file) = &settled.payload_file {
             plan.payload = payload(file)?;
         }
@@ -122,7 +136,7 @@ impl Session {
 
     /// Starts the broker, if it is ours; `settled` is the largest load that it will get.
     pub(super) fn start(&mut self, settled: &Settled) -> anyhow::Result<()> {
-        let target = Target::start(&self.args, settled, &self.run_id, &self.out)?;
+        let target = Target::start(&self.args, settled, self.certificate.as_ref(), &self.run_id, &self.out)?;
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
         self.target = Some(target);
@@ -149,7 +163,7 @@ impl Session {
     pub(super) fn measure(&mut self, mut settled: Settled, run_id: String) -> anyhow::Result<(Run, Outcome)> {
         let mut target = self.target.take().expect("the session was started");
         settled.plan.brokers.clone_from(&self.brokers);
-        let mut killer = Killer { topic: &settled.plan.topic, brokers: &self.brokers, done: None };
+        let mut killer = Killer { plan: &settled.plan, done: None };
         let driven = self.drive(&settled, &mut target, settled.kill_one.then_some(&mut killer));
         let killed = killer.done.flatten();
         let durability = target.durability(&settled.plan);
@@ -200,6 +214,7 @@ impl Session {
             validity,
             cluster: cluster::facts(&settled, &self.broker, self.machine.cores),
             failover: outcome::failover(&outcome, killed),
+            transactions: outcome::transactions(&outcome, plan),
             floors: None,
             share_of_floor: Vec::new(),
             profile: seen.profile,
@@ -256,6 +271,22 @@ impl Session {
         self.stop.store(true, Ordering::Relaxed);
         stopped
     }
+}
+
+/// How the load gets in, and the certificate that brokers of our own need for that.
+fn access(args: &BenchArgs, file: &Knobs) -> anyhow::Result<(Access, Option<Certificate>)> {
+    let tls = args.knobs.tls.or(file.tls);
+    if !args.brokers.is_empty() {
+        let mut security = args.security.clone();
+        security.properties.extend(tls.map(|tls| format!("tls.enabled={tls}")));
+        return Ok((security.read()?.access, None));
+    }
+    if args.security.is_given() {
+        eprintln!("note    --command-config and -X are for --brokers; a broker of our own takes --tls");
+    }
+    let certificate = (tls == Some(true)).then(Certificate::new).transpose()?;
+    let properties = certificate.iter().map(Certificate::trust).collect();
+    Ok((SecurityArgs { command_config: None, properties }.read()?.access, certificate))
 }
 
 fn payload(file: &Path) -> anyhow::Result<Payload> {

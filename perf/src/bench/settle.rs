@@ -11,6 +11,7 @@ use super::disk;
 use super::knobs::Knobs;
 use super::quantity::{AcksWord, Bytes, CodecWord, Pair, RatePlan, SizeRange, Span};
 use super::slo::Slo;
+use crate::load::access::Access;
 use crate::load::plan::{
     Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Mode, Pace, Payload, Plan, Promise, Sizes, Stage,
 };
@@ -140,14 +141,18 @@ pub fn settle(flags: &Knobs, file: &Knobs, topic: String) -> Settled {
     let catch_up = p.maybe("catch-up", |k| &k.catch_up).unwrap_or(0);
     let nodes = p.maybe("nodes", |k| &k.nodes).unwrap_or(1);
     let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
+    // Noted for the report; the session makes the connections.
+    p.maybe("tls", |k| &k.tls);
     let replicas = if nodes > 1 { REPLICAS } else { -1 };
     let acks = p.pick("acks", |k| &k.acks, || AcksWord(Acks::All)).0;
+    let transaction = p.maybe("transactional", |k| &k.transactional);
     // A batch that is sent again after a failure must not be there twice.
-    let numbered = nodes > 1 && acks == Acks::All && depth <= IDEMPOTENT_DEPTH_MAX;
+    let numbered = (nodes > 1 || transaction.is_some()) && acks == Acks::All && depth <= IDEMPOTENT_DEPTH_MAX;
     let codec = p.pick("compression", |k| &k.compression, || CodecWord(Codec::None)).0;
     let payload_file = p.maybe("payload-file", |k| &k.payload_file);
     let mut plan = Plan {
         brokers: Vec::new(),
+        access: Access::default(),
         topic: p.pick("topic", |k| &k.topic, || topic),
         topic_configs: topic_configs(&mut p),
         partitions: p.pick("partitions", |k| &k.partitions, || 6),
@@ -177,6 +182,7 @@ pub fn settle(flags: &Knobs, file: &Knobs, topic: String) -> Settled {
         idempotence: p.pick("idempotence", |k| &k.idempotence, || numbered),
         warm_up: p.pick("warmup", |k| &k.warmup, || Span(Duration::from_secs(5))).0,
         warm_rule,
+        transaction,
         duration,
         interval: data::interval_length(duration),
         bytes_max: 0,
@@ -310,6 +316,8 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         acks: plan.acks,
         compression: CodecWord(plan.codec).to_string(),
         idempotence: plan.idempotence,
+        transaction: plan.transaction.map(|size| size.to_string()),
+        security: (!plan.access.is_plain()).then(|| plan.access.protocol().to_string()),
         seed: plan.seed,
     }
 }

@@ -10,6 +10,9 @@
 //! | `interval` | what is measured: counts and latencies, by clock and stretch of time |
 //! | `recorder` | collects them, second by second; histograms are merged, never averaged |
 //! | `check` | lost, duplicate, reordered, corrupt |
+//! | `access` | how a client gets in: what it encrypts with, who it is |
+//! | `stream` | the bytes of a connection, in plain text or by TLS |
+//! | `login` | SASL as frames: the first login, and the next before it runs out |
 //! | `client` | blocking calls before and after the load: metadata, topics, offsets |
 //! | `socket` | one non-blocking connection: frames in, frames out |
 //! | `delay` | a longer way to the broker: half a round trip in each direction |
@@ -17,6 +20,7 @@
 //! | `touch` | the first record of each partition, before anything else |
 //! | `producer`, `consumer` | the two sides of the load, driven by the loop |
 //! | `delivery`, `waiting` | a producer's batches on their way, and those that wait for a leader |
+//! | `transaction`, `coordinator` | a producer's transactions, and its way to who commits them |
 //! | `leaders`, `failover` | who leads each partition, and what happens when that changes under load |
 //! | `drive` | the loop: one thread, busy, all sockets |
 //! | `prepare` | what precedes the load: first records, preload, the maximum of which a share is asked |
@@ -32,10 +36,12 @@
 //!   While a partition has no leader, 128 MiB of full batches wait besides.
 //! - All clocks are CLOCK_MONOTONIC nanoseconds of this machine, so that two processes on it agree.
 
+pub mod access;
 pub mod check;
 pub mod client;
 pub mod clock;
 mod consumer;
+mod coordinator;
 pub(crate) mod cpus;
 mod delay;
 mod delivery;
@@ -45,6 +51,7 @@ mod image;
 pub mod interval;
 mod keys;
 mod leaders;
+mod login;
 pub mod null;
 mod outcome;
 pub mod plan;
@@ -58,11 +65,14 @@ pub mod schedule;
 pub mod setup;
 mod socket;
 pub mod stamp;
+mod stream;
 mod touch;
+mod transaction;
 mod waiting;
 pub mod warm;
 
 pub use drive::run;
+pub use login::LoginError;
 pub use outcome::{Failover, Outcome, Phase, Progress};
 pub use prepare::{CALIBRATION, Setup};
 pub use producer::LATE_NS;
@@ -95,6 +105,15 @@ pub enum LoadError {
         /// Why.
         code: ErrorCode,
     },
+    /// A request of a transaction was refused for good.
+    #[error("a transaction was refused: {}", code.name())]
+    Transaction {
+        /// Why.
+        code: ErrorCode,
+    },
+    /// The last transactions stayed open, so that readers cannot come to the end.
+    #[error("the broker did not commit the last transactions in time")]
+    Uncommitted,
     /// No common version.
     #[error("the broker speaks no version of {api:?} that this build speaks")]
     NoVersion {

@@ -50,7 +50,7 @@ pub(super) fn touch(
         if pending.is_empty() {
             continue;
         }
-        let mut client = Client::connect(run.leaders.address(node))?;
+        let mut client = Client::connect(run.leaders.address(node), &run.plan.access)?;
         while !pending.is_empty() && !stop.load(Ordering::Relaxed) {
             let mut refused = None;
             let mut again = Vec::new();
@@ -126,7 +126,7 @@ fn first_batch(run: &Run, identity: Option<(i64, i16)>, partition: usize) -> Vec
     image.push(&stamp, key, run.plan.sizes.max, &run.filler);
     let (id, epoch) = identity.unwrap_or((-1, -1));
     let base_sequence = if id < 0 { -1 } else { 0 };
-    image.seal(Sender { id, epoch, base_sequence }, wall_ms(), run.plan.codec);
+    image.seal(Sender { id, epoch, base_sequence, is_transactional: false }, wall_ms(), run.plan.codec);
     image.bytes().to_vec()
 }
 

@@ -1,11 +1,13 @@
 //! A cluster as its administrator sees it: topics and leaders, and a connection to each broker that is
 //! opened when it is first needed. Any broker that speaks Kafka's protocol will do.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use perf::load::client::{Client, ClientError, host_port};
+use perf::security::Profile;
 use uuid::Uuid;
 use wire::{
     ApiKey, ErrorCode, describe_log_dirs, find_coordinator, list_offsets, metadata, unregister_broker,
@@ -67,7 +69,7 @@ impl TopicInfo {
 
 /// The connections.
 pub(super) struct Cluster {
-    brokers: Brokers,
+    profile: Profile,
     first: Client,
     clients: HashMap<i32, Client>,
     addresses: BTreeMap<i32, String>,
@@ -86,12 +88,22 @@ pub(super) fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<S
     ClientError::Refused { what: what.into(), code, detail }
 }
 
+/// The same if the code is an error.
+pub(super) fn granted(
+    what: impl Into<String>,
+    code: ErrorCode,
+    detail: Option<Cow<'_, str>>,
+) -> Result<(), ClientError> {
+    if code.is_err() { Err(refused(what, code, detail.map(Cow::into_owned))) } else { Ok(()) }
+}
+
 impl Cluster {
     /// Connects to the first broker that answers and learns of the others.
-    pub(super) fn connect(brokers: &Brokers) -> Result<Cluster, ClientError> {
-        let first = brokers.connect()?;
+    pub(super) fn connect(brokers: &Brokers) -> anyhow::Result<Cluster> {
+        let profile = brokers.profile()?;
+        let first = Client::connect_any(&profile.brokers, &profile.access)?;
         let mut cluster = Cluster {
-            brokers: brokers.clone(),
+            profile,
             first,
             clients: HashMap::new(),
             addresses: BTreeMap::new(),
@@ -124,7 +136,7 @@ impl Cluster {
         if !self.clients.contains_key(&node) {
             let address = self.addresses.get(&node);
             let unknown = || refused(format!("find broker {node}"), ErrorCode::LeaderNotAvailable, None);
-            let client = Client::connect(address.ok_or_else(unknown)?)?;
+            let client = Client::connect(address.ok_or_else(unknown)?, &self.profile.access)?;
             self.clients.insert(node, client);
         }
         Ok(self.clients.get_mut(&node).expect("it was just opened"))
@@ -145,9 +157,9 @@ impl Cluster {
     pub(super) fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<TopicInfo>, ClientError> {
         match self.ask_for_topics(names) {
             Err(e) if e.is_connection() => {
-                let mut known = self.brokers.clone();
-                known.brokers.extend(self.addresses.values().cloned());
-                self.first = known.connect()?;
+                let mut known = self.profile.brokers.clone();
+                known.extend(self.addresses.values().cloned());
+                self.first = Client::connect_any(&known, &self.profile.access)?;
                 self.ask_for_topics(names)
             }
             answer => answer,
@@ -169,11 +181,11 @@ impl Cluster {
             return Err(refused("learn of the topics", answer.error_code, None));
         }
         let member = |b: metadata::Broker<'_>| {
-            let rack = b.rack.map(std::borrow::Cow::into_owned);
+            let rack = b.rack.map(Cow::into_owned);
             (b.node_id, BrokerInfo { host: b.host.into_owned(), port: b.port, rack })
         };
         let members: BTreeMap<i32, BrokerInfo> = answer.brokers.into_iter().map(member).collect();
-        let (id, controller) = (answer.cluster_id.map(std::borrow::Cow::into_owned), answer.controller_id);
+        let (id, controller) = (answer.cluster_id.map(Cow::into_owned), answer.controller_id);
         let partition = |p: metadata::Partition| PartitionInfo {
             index: p.partition_index,
             leader: p.leader_id,
@@ -244,7 +256,7 @@ impl Cluster {
         let request = unregister_broker::Request { broker_id: node };
         let answer: unregister_broker::Response<'_> = self.first.call(&request)?;
         if answer.error_code.is_err() {
-            let detail = answer.error_message.map(std::borrow::Cow::into_owned);
+            let detail = answer.error_message.map(Cow::into_owned);
             return Err(refused(format!("remove broker {node}"), answer.error_code, detail));
         }
         Ok(())

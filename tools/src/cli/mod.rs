@@ -3,6 +3,7 @@
 //! Results go to standard output, everything else to standard error, so that output can be piped.
 //! Errors are one sentence with the way out; their codes are in [`exit`].
 
+pub mod acl;
 pub mod broker;
 pub mod clock;
 mod cluster;
@@ -24,6 +25,7 @@ mod pattern;
 mod placement;
 pub mod produce;
 mod quorum;
+pub mod quota;
 mod reassign;
 pub mod reference;
 pub mod serve;
@@ -32,8 +34,9 @@ mod status;
 mod table;
 pub mod topic;
 pub mod txn;
+pub mod user;
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -42,6 +45,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use engine::config::topic as topic_settings;
 use perf::bench::{self, Bench, Settings};
 use perf::report::command::{self as report, ReportArgs};
+use perf::security::{self, secrets};
 use signal_hook::consts::SIGPIPE;
 use tracing_subscriber::EnvFilter;
 
@@ -123,6 +127,15 @@ pub enum Command {
     /// List, describe, set and delete settings of topics and brokers
     #[command(alias = "configs")]
     Config(config::ConfigArgs),
+    /// Create, list, update and delete users who log in by SCRAM
+    #[command(alias = "users")]
+    User(user::UserArgs),
+    /// Create, list and delete ACLs: who may do what
+    #[command(alias = "acls")]
+    Acl(Box<acl::AclArgs>),
+    /// List, set and delete quotas of users, client ids and addresses
+    #[command(alias = "quotas")]
+    Quota(quota::QuotaArgs),
     /// Send standard input to a topic, line by line
     Produce(produce::ProduceArgs),
     /// Print a topic's records
@@ -154,6 +167,9 @@ impl Command {
                 | Command::Group(_)
                 | Command::Txn(_)
                 | Command::Config(_)
+                | Command::User(_)
+                | Command::Acl(_)
+                | Command::Quota(_)
                 | Command::Clock(_)
                 | Command::Report(_)
                 | Command::Doctor(_)
@@ -165,7 +181,17 @@ impl Command {
 
 /// Parses the command line and runs what it asks for.
 pub fn main() -> ExitCode {
+    if std::env::args_os().collect::<Vec<_>>().windows(2).any(|words| words == ["-X", "help"]) {
+        // A reader that has gone has seen enough.
+        let _ = std::io::stdout().write_all(security::help().as_bytes());
+        return ExitCode::SUCCESS;
+    }
     let cli = Cli::parse();
+    let password_flags =
+        if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
+    if let Err(error) = secrets::leave_process_list(password_flags) {
+        eprintln!("ringlog: a secret stays in the process list ({error}); write ${{env:NAME}} in its place");
+    }
     match log_filter() {
         Ok(filter) => start_log(cli.log_format, filter),
         Err(error) => {
@@ -202,6 +228,9 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         Some(Command::Group(args)) => group::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Txn(args)) => txn::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Config(args)) => config::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::User(args)) => user::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::Acl(args)) => acl::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::Quota(args)) => quota::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Produce(args)) => produce::run(&args).map(ExitCode::from),
         Some(Command::Consume(args)) => consume::run(&args).map(ExitCode::from),
         Some(Command::Clock(args)) => clock::run(&args).map(|()| ExitCode::SUCCESS),

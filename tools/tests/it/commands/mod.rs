@@ -1,5 +1,6 @@
 //! The commands of every day, as a user types them, against a broker of our own.
 
+mod access;
 mod clock;
 mod cluster;
 mod config;
@@ -9,6 +10,7 @@ mod lag;
 mod produce;
 mod reference;
 mod reset;
+mod secured;
 mod topic;
 mod txn;
 

@@ -68,6 +68,7 @@ const STALL: Duration = Duration::from_secs(1);
 fn plan(broker: &NullBroker) -> Plan {
     Plan {
         brokers: vec![broker.address()],
+        access: Default::default(),
         topic: "load".to_string(),
         topic_configs: Vec::new(),
         partitions: 3,
@@ -92,6 +93,7 @@ fn plan(broker: &NullBroker) -> Plan {
         acks: Acks::All,
         codec: Codec::None,
         idempotence: false,
+        transaction: None,
         warm_up: Duration::from_millis(50),
         warm_rule: None,
         duration: Duration::from_millis(300),
