@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose,
 };
 
 /// A key that cannot be read or made, or a host name that no certificate can hold.
@@ -61,7 +61,12 @@ impl Authority {
     ///
     /// # Errors
     /// A host that is not ASCII.
-    pub fn issue_pem(&self, name: &str, hosts: &[String], valid: &Range<SystemTime>) -> Result<String, Error> {
+    pub fn issue_pem(
+        &self,
+        name: &str,
+        hosts: &[String],
+        valid: &Range<SystemTime>,
+    ) -> Result<String, Error> {
         let mut params = within(named(CertificateParams::new(hosts)?, name), valid);
         params.is_ca = IsCa::ExplicitNoCa;
         // Python's `ssl` refuses certificates without it.

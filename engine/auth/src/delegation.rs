@@ -8,7 +8,9 @@ use ring::{digest, hmac};
 /// The HMAC of a token under `delegation.token.secret.key`.
 #[must_use]
 pub fn hmac(secret_key: &str, token_id: &str) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, secret_key.as_bytes()), token_id.as_bytes()).as_ref().to_vec()
+    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, secret_key.as_bytes()), token_id.as_bytes())
+        .as_ref()
+        .to_vec()
 }
 
 /// The password that goes with an HMAC.

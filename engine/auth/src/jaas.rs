@@ -23,7 +23,34 @@ impl LoginModule {
     /// # Errors
     /// What is wrong, in words.
     pub fn parse(text: &str) -> Result<LoginModule, &'static str> {
-        let mut tokens = Tokens(text);
+        LoginModule::take(&mut Tokens(text))
+    }
+
+    /// The text of the entry with this class, without its package, in a section of a JAAS file: `SECTION { ENTRY … };`.
+    ///
+    /// # Errors
+    /// What is wrong with the file, in words.
+    pub fn in_file<'a>(file: &'a str, section: &str, class: &str) -> Result<Option<&'a str>, &'static str> {
+        let mut tokens = Tokens(file);
+        while let Some(name) = tokens.next()? {
+            if name == ";" {
+                continue;
+            }
+            if tokens.next()?.as_deref() != Some("{") {
+                return Err("behind the name of a section stands no `{`");
+            }
+            while Tokens(tokens.0).next()?.as_deref() != Some("}") {
+                let from = tokens.0;
+                if LoginModule::take(&mut tokens)?.class == class && name == section {
+                    return Ok(Some(&from[..from.len() - tokens.0.len()]));
+                }
+            }
+            tokens.next()?;
+        }
+        Ok(None)
+    }
+
+    fn take(tokens: &mut Tokens<'_>) -> Result<LoginModule, &'static str> {
         let class = tokens.next()?.ok_or("it is empty")?;
         let flag = tokens.next()?.ok_or("it ends behind the class")?;
         if !["required", "requisite", "sufficient", "optional"].iter().any(|f| flag.eq_ignore_ascii_case(f)) {
@@ -59,12 +86,17 @@ impl LoginModule {
 struct Tokens<'a>(&'a str);
 
 impl Tokens<'_> {
-    /// A word, a quoted text without its quotes, `=` or `;`.
+    /// A word, a quoted text without its quotes, or one of `=;{}`. Comments are passed over.
     fn next(&mut self) -> Result<Option<String>, &'static str> {
         self.0 = self.0.trim_start();
+        while let Some((_, end)) =
+            [("//", "\n"), ("/*", "*/")].iter().find(|(start, _)| self.0.starts_with(start))
+        {
+            self.0 = self.0[2..].split_once(end).map_or("", |(_, rest)| rest.trim_start());
+        }
         let Some(first) = self.0.chars().next() else { return Ok(None) };
         match first {
-            '=' | ';' => {
+            '=' | ';' | '{' | '}' => {
                 self.0 = &self.0[1..];
                 Ok(Some(first.to_string()))
             }
@@ -84,7 +116,7 @@ impl Tokens<'_> {
             }
             _ => {
                 let end =
-                    self.0.find(|c: char| c.is_whitespace() || "=;\"".contains(c)).unwrap_or(self.0.len());
+                    self.0.find(|c: char| c.is_whitespace() || "=;{}\"".contains(c)).unwrap_or(self.0.len());
                 let (word, rest) = self.0.split_at(end);
                 self.0 = rest;
                 Ok(Some(word.to_owned()))

@@ -57,7 +57,7 @@ fn entries(bytes: &[u8], key_password: Option<&str>) -> Result<Store, KeyError> 
                 for _ in 0..certificates {
                     chain.push(r.certificate(version)?);
                 }
-                store.certificates.extend(chain.iter().cloned());
+                store.certificates.extend(chain.first().cloned());
                 if let Some(password) = key_password {
                     store.identities.push(Identity::new(chain, &uncover(covered, password)?));
                 }

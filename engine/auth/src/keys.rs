@@ -9,7 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::PrivateKeyInfoRef;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
+use rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
+};
 use x509_cert::der::asn1::{AnyRef, ObjectIdentifier, OctetStringRef};
 use x509_cert::der::{Decode, SliceReader};
 
@@ -17,6 +19,8 @@ use crate::jks;
 
 /// More than any file of keys has, in bytes.
 pub const FILE_BYTES_MAX: usize = 16 << 20;
+
+const DER_SEQUENCE: u8 = 0x30;
 
 /// Why a file of keys is of no use. It never quotes what is in it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -38,6 +42,12 @@ pub enum KeyError {
     NoKey,
     #[error("it has no certificate")]
     NoCertificate,
+    #[error("it has no list of revoked certificates")]
+    NoRevocations,
+    #[error(
+        "its key is encrypted in an old way: `openssl pkcs8 -topk8 -v2 aes-256-cbc -in FILE` converts it"
+    )]
+    OldCipher,
 }
 
 /// A private key and its certificates, its own first.
@@ -114,7 +124,6 @@ enum Format {
 }
 
 fn format(bytes: &[u8]) -> Result<Format, KeyError> {
-    const DER_SEQUENCE: u8 = 0x30;
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] => Ok(Format::Jks),
         [0xce, 0xce, 0xce, 0xce, ..] => Err(KeyError::OnlyJava("JCEKS")),
@@ -135,7 +144,7 @@ pub fn identities(
     key_password: Option<&str>,
 ) -> Result<Vec<Identity>, KeyError> {
     let found = match format(bytes)? {
-        Format::Pem => vec![pem_identity(bytes, key_password.or(store_password))?],
+        Format::Pem => vec![pem_identity(&in_lines(bytes), key_password.or(store_password))?],
         Format::Jks => {
             let store_password = store_password.ok_or(KeyError::NoPassword)?;
             jks::read(bytes, store_password, key_password.unwrap_or(store_password))?.identities
@@ -155,13 +164,13 @@ pub fn identities(
     if found.is_empty() { Err(KeyError::NoKey) } else { Ok(found) }
 }
 
-/// The certificates of a trust store. Those of a private key in it count too, as in Java.
+/// The certificates of a trust store. That of a private key in it counts too, but not who signed it, as in Java.
 ///
 /// # Errors
 /// Bytes that are no such store, a wrong password, or no certificate in it.
 pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Vec<CertificateDer<'static>>, KeyError> {
     let found = match format(bytes)? {
-        Format::Pem => pem_certificates(bytes)?,
+        Format::Pem => pem_certificates(&in_lines(bytes))?,
         Format::Jks => jks::read_certificates(bytes, password)?,
         Format::Pkcs12 => {
             let mut found = Vec::new();
@@ -169,7 +178,7 @@ pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Vec<Certific
                 match entry {
                     KeyStoreEntry::Certificate(cert) => found.push(cert.as_der().to_vec().into()),
                     KeyStoreEntry::PrivateKeyChain(chain) => {
-                        found.extend(chain.certs().iter().map(|cert| cert.as_der().to_vec().into()));
+                        found.extend(chain.certs().first().map(|cert| cert.as_der().to_vec().into()));
                     }
                     KeyStoreEntry::Secret(_) => {}
                 }
@@ -184,6 +193,25 @@ fn pkcs12(bytes: &[u8], password: Option<&str>) -> Result<KeyStore, KeyError> {
     // `Relaxed` also takes certificates that Java has not marked as trusted, such as openssl's.
     KeyStore::from_pkcs12(bytes, password.unwrap_or_default(), Pkcs12ImportPolicy::Relaxed)
         .map_err(|_| if password.is_none() { KeyError::NoPassword } else { KeyError::PasswordOrDamage })
+}
+
+/// PEM with each marker on a line of its own: text in a properties file has lost its line ends (KIP-651).
+fn in_lines(pem: &[u8]) -> Vec<u8> {
+    let marker = regex::bytes::Regex::new("-----(BEGIN|END) [A-Z0-9 ]+-----").expect("a pattern");
+    marker.replace_all(pem, &b"\n$0\n"[..]).into_owned()
+}
+
+/// Lists of revoked certificates: any number in PEM, or one in DER.
+///
+/// # Errors
+/// There is none: whoever names such a file counts on it.
+pub fn revocations(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, KeyError> {
+    if bytes.first() == Some(&DER_SEQUENCE) {
+        return Ok(vec![bytes.to_vec().into()]);
+    }
+    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&in_lines(bytes)).collect();
+    let lists = lists.map_err(|error| KeyError::Malformed(error.to_string()))?;
+    if lists.is_empty() { Err(KeyError::NoRevocations) } else { Ok(lists) }
 }
 
 fn pem_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, KeyError> {
@@ -201,7 +229,7 @@ fn pem_identity(bytes: &[u8], password: Option<&str>) -> Result<Identity, KeyErr
         Some(encrypted) => {
             let password = password.ok_or(KeyError::NoPassword)?;
             let info = pkcs8::EncryptedPrivateKeyInfoRef::try_from(&encrypted[..])
-                .map_err(|error| KeyError::Malformed(error.to_string()))?;
+                .map_err(|_| KeyError::OldCipher)?;
             let key = info.decrypt(password).map_err(|_| KeyError::PasswordOrDamage)?;
             return Ok(Identity::new(chain, key.as_bytes()));
         }

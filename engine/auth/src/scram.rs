@@ -38,7 +38,7 @@ impl Hash {
 
     /// Length of its result, in bytes.
     #[must_use]
-    pub fn len(self) -> usize {
+    pub fn bytes(self) -> usize {
         self.digest().output_len()
     }
 
@@ -60,7 +60,7 @@ impl Hash {
             Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
             Hash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
         };
-        let mut out = vec![0; self.len()];
+        let mut out = vec![0; self.bytes()];
         let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
         pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut out);
         out
@@ -262,7 +262,9 @@ impl Exchange {
         let mut attributes = without_proof.split(',');
         let binding = decoded(attribute(attributes.next(), "c")?)?;
         let nonce = attribute(attributes.next(), "r")?;
-        if binding != self.header.as_bytes() || nonce != self.nonce {
+        // librdkafka before 2.6.1 says its own part twice. Ours is in it all the same, and signed.
+        let is_ours = nonce.strip_suffix(&self.nonce).is_some_and(|before| self.nonce.starts_with(before));
+        if binding != self.header.as_bytes() || !is_ours {
             return Err(ScramError::Malformed);
         }
         let (hash, said) = (self.hash, format!("{},{without_proof}", self.said));

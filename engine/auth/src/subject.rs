@@ -90,7 +90,7 @@ fn escape(out: &mut String, text: &str) {
     let last = text.chars().count().saturating_sub(1);
     for (index, c) in text.chars().enumerate() {
         let outer_space = c == ' ' && (index == 0 || index == last);
-        if outer_space || (c == '#' && index == 0) || ",+\"\\<>;=".contains(c) {
+        if outer_space || "#,+\"\\<>;=".contains(c) {
             out.push('\\');
         }
         out.push(c);
@@ -205,3 +205,12 @@ fn braced(replacement: &str) -> String {
     }
     out
 }
+
+impl PartialEq for MappingRules {
+    /// Patterns cannot be compared, but their texts can.
+    fn eq(&self, other: &MappingRules) -> bool {
+        format!("{self:?}") == format!("{other:?}")
+    }
+}
+
+impl Eq for MappingRules {}

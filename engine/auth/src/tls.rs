@@ -5,10 +5,13 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
-use rustls::server::{ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
-use rustls::sign::CertifiedKey;
+use rustls::server::{
+    ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
+};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use x509_cert::der::{Decode, Encode};
 
 use crate::keys::Identity;
 use crate::trust::{Brokers, Clients, Known};
@@ -101,6 +104,19 @@ fn authorities(trusted: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
     Arc::new(roots)
 }
 
+/// A key with its certificates, checked to fit. rustls would refuse those of X.509 version 1 here, which `openssl x509 -req` makes
+/// and Kafka's clients take: whether they count is for the other end to say.
+fn certified(identity: &Identity, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
+    let key = provider.key_provider.load_private_key(identity.key.clone_key());
+    let key = key.map_err(|error| TlsError::Key(error.to_string()))?;
+    let own = identity.chain.first().and_then(|own| x509_cert::Certificate::from_der(own).ok());
+    let public = own.and_then(|own| own.tbs_certificate().subject_public_key_info().to_der().ok());
+    if public.is_none() || public.as_deref() != key.public_key().as_deref() {
+        return Err(TlsError::Key("the first certificate is for another key".to_owned()));
+    }
+    Ok(CertifiedKey::new(identity.chain.clone(), key))
+}
+
 impl ServerSide {
     /// What connections that come are served with.
     ///
@@ -108,10 +124,7 @@ impl ServerSide {
     /// Why it cannot be.
     pub fn build(&self) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = self.ciphers.provider()?;
-        let key = |identity: &Identity| {
-            let key = CertifiedKey::from_der(identity.chain.clone(), identity.key.clone_key(), &provider);
-            key.map(Arc::new).map_err(|error| TlsError::Key(error.to_string()))
-        };
+        let key = |identity| certified(identity, &provider).map(Arc::new);
         let keys = self.identities.iter().map(key).collect::<Result<Vec<_>, _>>()?;
         if keys.is_empty() {
             return Err(TlsError::Key("there is none".to_owned()));
@@ -189,25 +202,28 @@ impl ClientSide {
     ///
     /// # Errors
     /// As there.
-    pub fn build_refusing(&self, revoked: &[CertificateRevocationListDer<'static>]) -> Result<Arc<ClientConfig>, TlsError> {
+    pub fn build_refusing(
+        &self,
+        revoked: &[CertificateRevocationListDer<'static>],
+    ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = self.ciphers.provider()?;
-        let by_authority = WebPkiServerVerifier::builder_with_provider(authorities(&self.trusted), provider.clone())
-            .with_crls(revoked.iter().cloned())
-            .allow_unknown_revocation_status()
-            .build();
+        let by_authority =
+            WebPkiServerVerifier::builder_with_provider(authorities(&self.trusted), provider.clone())
+                .with_crls(revoked.iter().cloned())
+                .allow_unknown_revocation_status()
+                .build();
         let by_authority = by_authority.map_err(|error| TlsError::Trust(error.to_string()))?;
         let verifier =
             Brokers { by_authority, known: Known(self.trusted.clone()), checks_names: self.checks_names };
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.ciphers.versions()?)
             .map_err(|error| TlsError::Versions(error.to_string()))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match &self.identity {
             None => builder.with_no_client_auth(),
-            Some(Identity { chain, key }) => builder
-                .with_client_auth_cert(chain.clone(), key.clone_key())
-                .map_err(|error| TlsError::Key(error.to_string()))?,
+            Some(identity) => builder
+                .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified(identity, &provider)?))),
         };
         Ok(Arc::new(config))
     }

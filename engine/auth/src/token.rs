@@ -69,6 +69,10 @@ impl KeySet {
 
     fn verify(&self, header: &Value, signed: &[u8], signature: &[u8]) -> Result<(), TokenError> {
         let algorithm = header.get("alg").and_then(Value::as_str).ok_or(TokenError::Malformed)?;
+        // It names extensions that must be understood (RFC 7515, 4.1.11), and none is.
+        if header.get("crit").is_some() {
+            return Err(TokenError::Malformed);
+        }
         let id = header.get("kid").and_then(Value::as_str);
         let fits = |key: &&Key| {
             (id.is_none() || key.id.is_none() || key.id.as_deref() == id)
@@ -94,7 +98,11 @@ fn key(value: &Value) -> Option<Key> {
     }
     let point = || Some([&[4][..], &bytes("x")?, &bytes("y")?].concat());
     let material = match (text("kty")?, text("crv")) {
-        ("RSA", _) => Material::Rsa { n: bytes("n")?, e: bytes("e")? },
+        // Issuers in Java write the modulus with the byte of its sign.
+        ("RSA", _) => Material::Rsa {
+            n: bytes("n")?.into_iter().skip_while(|&byte| byte == 0).collect(),
+            e: bytes("e")?,
+        },
         ("EC", Some("P-256")) => Material::P256(point()?),
         ("EC", Some("P-384")) => Material::P384(point()?),
         ("OKP", Some("Ed25519")) => Material::Ed25519(bytes("x")?),
@@ -135,7 +143,7 @@ impl Material {
 pub struct Rules {
     /// Who issues tokens; `None` is anybody with a known key.
     pub issuer: Option<String>,
-    /// For whom it may be: for one of these, if there are any.
+    /// For whom it may be: for one of these. Without any, it must name no audience.
     pub audiences: Vec<String>,
     /// How much clocks may differ, in seconds.
     pub skew_seconds: i64,
@@ -187,7 +195,10 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
         Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
         _ => BTreeSet::new(),
     };
-    if !rules.audiences.is_empty() && rules.audiences.iter().all(|one| !audiences.contains(one.as_str())) {
+    // A token that names its audience is for nobody else (RFC 7519, 4.1.3), also where no audience is expected.
+    if !(rules.audiences.is_empty() && audiences.is_empty())
+        && rules.audiences.iter().all(|one| !audiences.contains(one.as_str()))
+    {
         return Err(TokenError::Audience);
     }
     let subject = claims.get(&rules.subject_claim).and_then(Value::as_str).map(str::trim).unwrap_or_default();

@@ -133,9 +133,11 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        let by_authority = self.by_authority.verify_client_cert(end_entity, intermediates, now);
+        let is_revoked = matches!(by_authority, Err(Error::InvalidCertificate(CertificateError::Revoked)));
         match self.known.judge(end_entity, now) {
-            Some(judged) => judged.map(|()| ClientCertVerified::assertion()),
-            None => self.by_authority.verify_client_cert(end_entity, intermediates, now),
+            Some(judged) if !is_revoked => judged.map(|()| ClientCertVerified::assertion()),
+            _ => by_authority,
         }
     }
 

@@ -43,7 +43,8 @@ pub(super) fn apply(
         }
         let def = find(name, op.value())?;
         if !def.dynamic {
-            return Err(ConfigError::new(name, op.value(), "it is read-only while the broker runs"));
+            let shown = if def.is_sensitive() { "(withheld)" } else { op.value() };
+            return Err(ConfigError::new(name, shown, "it is read-only while the broker runs"));
         }
         // Before any work on it: a list of a request's length is compared word by word.
         def.check_length(op.value())?;

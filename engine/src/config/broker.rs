@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::alter::{self, AlterOp};
@@ -13,7 +14,8 @@ use super::given::{Defaults, Given, Layer, Origin};
 use super::group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 use super::listener::{self, Listener};
 use super::peers::{self, PeerSettings};
-use super::security::{self, SecuritySettings};
+use super::security::{SecuritySettings, Store};
+use super::security_values;
 use super::tables;
 use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
@@ -34,10 +36,8 @@ pub struct BrokerSettings {
     given: BTreeMap<&'static str, Vec<Given>>,
     /// Names that were set while brokers ran and that nobody knows here: for a plug-in or for the next version.
     unknown: BTreeMap<String, Origin>,
-    /// What was set for one listener alone.
-    of_listeners: BTreeMap<String, String>,
     /// What listeners want of their clients, and who may do what.
-    pub security: SecuritySettings,
+    pub security: Arc<SecuritySettings>,
     /// `node.id`.
     pub node_id: NodeId,
     /// `listeners`: at least one, names differ.
@@ -75,6 +75,8 @@ pub struct BrokerSettings {
     pub connections_max: u32,
     /// `max.connections.per.ip`.
     pub connections_per_ip_max: u32,
+    /// `max.connection.creation.rate`, a second; `None` is no limit.
+    pub connection_rate_max: Option<u32>,
     /// `max.incremental.fetch.session.cache.slots`, for all cores together.
     pub fetch_session_slots: u32,
     /// `log.scrub.io.max.bytes.per.second`: of the whole broker; 0 is no scrub.
@@ -121,7 +123,7 @@ impl BrokerSettings {
         for layer in layers {
             for (name, value) in &layer.values {
                 if tables::check_of_listener(name, value)? {
-                    of_listeners.insert(name.clone(), value.trim().to_owned());
+                    of_listeners.insert(name.to_ascii_lowercase(), value.trim().to_owned());
                     continue;
                 }
                 let def = tables::find(name, value)?;
@@ -136,7 +138,7 @@ impl BrokerSettings {
                 given.entry(name).or_default().push(Given { value, origin: layer.origin });
             }
         }
-        BrokerSettings::resolve(given, BTreeMap::new(), of_listeners)
+        BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None)
     }
 
     /// These settings with others above them that were altered while brokers ran: for all
@@ -165,7 +167,8 @@ impl BrokerSettings {
             }
         }
         given.retain(|_, list| !list.is_empty());
-        BrokerSettings::resolve(given, unknown, self.of_listeners.clone())
+        // Nothing of security is altered while a broker runs, and its patterns take long to compile.
+        BrokerSettings::resolve(given, unknown, &BTreeMap::new(), Some(self.security.clone()))
     }
 
     /// As [`BrokerSettings::with_dynamic`], of settings that were stored by other rules: each that does not
@@ -219,6 +222,8 @@ impl BrokerSettings {
         overrides: &BTreeMap<String, String>,
         ops: &[(String, AlterOp)],
     ) -> Result<BTreeMap<String, String>, ConfigError> {
+        let ops: &[_] =
+            &ops.iter().filter(|(name, op)| !self.asks_for_reload(name, op)).cloned().collect::<Vec<_>>();
         let current = |def: &'static Def| self.given(def.name).map_or_else(String::new, |g| g.value.clone());
         let altered = alter::apply(overrides, ops, tables::find_or_keep, &current)?;
         let known = |name: &str| def(name).is_some();
@@ -310,10 +315,24 @@ impl BrokerSettings {
         self.advertised.iter().zip(bound).map(with_port).collect()
     }
 
+    /// Scripts for Kafka set the path that a listener's store has already, to have it read again. That happens by itself here.
+    fn asks_for_reload(&self, name: &str, op: &AlterOp) -> bool {
+        self.listeners.iter().zip(&self.security.listeners).any(|(listener, own)| {
+            let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());
+            let store = own.tls.as_ref().and_then(|tls| match name.strip_prefix(&prefix)? {
+                "ssl.keystore.location" => Some(&tls.keys),
+                "ssl.truststore.location" => tls.trusted.as_ref(),
+                _ => None,
+            });
+            matches!((store, op), (Some(Store::File { path, .. }), AlterOp::Set(value)) if path == value)
+        })
+    }
+
     fn resolve(
         mut given: BTreeMap<&'static str, Vec<Given>>,
         unknown: BTreeMap<String, Origin>,
-        of_listeners: BTreeMap<String, String>,
+        of_listeners: &BTreeMap<String, String>,
+        security: Option<Arc<SecuritySettings>>,
     ) -> Result<BrokerSettings, ConfigError> {
         for list in given.values_mut() {
             // Stable, so that of two layers with one origin the later wins.
@@ -339,12 +358,16 @@ impl BrokerSettings {
         let listeners = listener::parse_listeners(text("listeners").unwrap_or_default(), controllers)?;
         let map = text("listener.security.protocol.map").unwrap_or_default();
         let of_all = |name: &str| text(name).map(str::to_owned);
-        let security = security::resolve(&listeners, map, &of_all, &of_listeners)?;
+        let security = match security {
+            Some(known) => known,
+            None => Arc::new(security_values::resolve(&listeners, map, &of_all, of_listeners)?),
+        };
         let advertised = listener::parse_advertised(text("advertised.listeners"), &listeners, controllers)?;
         let [listen, secret, voters, servers] =
             [peers::LISTEN, peers::SECRET, peers::VOTERS, peers::BOOTSTRAP]
                 .map(|name| text(name).unwrap_or_default());
-        let peers = peers::parse(listen, secret, voters, servers)?;
+        let peers =
+            peers::parse(listen, !secret.is_empty() || security.interbroker.is_some(), voters, servers)?;
         for (name, min, max) in [
             (
                 "group.consumer.session.timeout.ms",
@@ -387,6 +410,8 @@ impl BrokerSettings {
             connections_idle_ms_max: u64::try_from(long("connections.max.idle.ms")).ok(),
             connections_max: int("max.connections"),
             connections_per_ip_max: int("max.connections.per.ip"),
+            connection_rate_max: Some(int("max.connection.creation.rate").max(1))
+                .filter(|&rate| rate < i32::MAX as u32),
             fetch_session_slots: int("max.incremental.fetch.session.cache.slots"),
             scrub_bytes_per_second: long("log.scrub.io.max.bytes.per.second") as u64,
             scrub_interval_ms: long("log.scrub.interval.ms") as u64,
@@ -445,7 +470,6 @@ impl BrokerSettings {
             security,
             given,
             unknown,
-            of_listeners,
         };
         topic::parse(&BTreeMap::new(), &settings)?;
         Ok(settings)

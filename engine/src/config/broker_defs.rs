@@ -346,9 +346,8 @@ pub(super) const DEFS: &[Def] = &[
         "max.connection.creation.rate",
         Kind::Int(0, i32::MAX),
         Some("2147483647"),
-        "The most new connections per second.",
-    )
-    .support(Support::NoEffect("new connections are not counted by the second")),
+        "The most new connections of clients per second. Those above it wait for up to a second, or are closed.",
+    ),
     Def::new("max.connections", Kind::Int(1, i32::MAX), Some("2147483647"), "The most connections at one time."),
     Def::new(
         "max.connections.per.ip",

@@ -19,6 +19,7 @@ mod cleaner;
 mod def;
 mod describe;
 pub mod docs;
+pub mod exposure;
 mod given;
 mod group;
 mod group_defs;
@@ -31,6 +32,7 @@ mod promised_defs;
 mod ringlog_defs;
 mod security;
 mod security_defs;
+mod security_values;
 mod suggest;
 mod tables;
 #[cfg(test)]
@@ -49,7 +51,10 @@ pub use group::GroupOverrides;
 pub use group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 pub use listener::Listener;
 pub use peers::{PeerSettings, address};
-pub use security::{Hidden, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings, TokenSettings};
+pub use security::{
+    DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,
+    TokenSettings,
+};
 pub use topic::{Cleanup, TopicSettings};
 pub use transaction::TransactionSettings;
 

@@ -41,17 +41,18 @@ fn parse_address(text: &str) -> Option<Address> {
     is_one.then_some(Address { host: at.host, port: at.port })
 }
 
-/// `None` where this broker talks to no other.
+/// `None` where this broker talks to no other. `has_proof`: brokers know each other, by a secret or by certificates.
 pub(super) fn parse(
     listen: &str,
-    secret: &str,
+    has_proof: bool,
     voters: &str,
     servers: &str,
 ) -> Result<Option<PeerSettings>, ConfigError> {
     let Some(at) = address(listen) else { return Ok(None) };
-    if !at.ip().is_loopback() && secret.is_empty() {
+    if !at.ip().is_loopback() && !has_proof {
         let reason = format!(
-            "beyond this machine brokers must know each other: set {SECRET} to the same long random text on all of them"
+            "beyond this machine brokers must know each other: give them certificates (`ringlog cluster certs`), or set {SECRET} \
+             to the same long random text on all of them"
         );
         return Err(ConfigError::new(LISTEN, listen, reason));
     }

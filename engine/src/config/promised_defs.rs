@@ -20,6 +20,5 @@ pub(super) const DEFS: &[Def] = &[
     class("alter.config.policy.class.name"),
     class("client.quota.callback.class"),
     class("create.topic.policy.class.name"),
-    class("sasl.server.callback.handler.class"),
     class("ssl.engine.factory.class"),
 ];

@@ -2,6 +2,7 @@
 
 use super::def::{Def, Kind};
 use super::peers;
+use super::security_defs::{secret, text};
 
 const LONG: Kind = Kind::Long(0, i64::MAX);
 /// A time that somebody waits, ms: a day at most.
@@ -30,6 +31,10 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed()
     .refuse(refuse_no_address),
+    text("admin.ssl.keystore.location", None, "With it admin.listen speaks HTTPS: a private key and its certificates, as in ssl.keystore.location."),
+    secret("admin.ssl.keystore.password", "The password of that file."),
+    text("admin.ssl.truststore.location", None, "With it admin.listen serves only clients that show a certificate of these authorities."),
+    secret("admin.ssl.truststore.password", "The password of that file."),
     // Kafka's `inter.broker.listener.name` picks one of the listeners that clients have, too. This port is none of them and
     // does not speak their protocol, so it has a name beside that one, which says the same to who knows Kafka; the secret is
     // shared as Kafka's `delegation.token.secret.key` is.
@@ -38,7 +43,7 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Text,
         Some(""),
         "Where this broker takes connections of other brokers of its cluster: a port of this machine alone (9094), or \
-         ADDRESS:PORT, which needs interbroker.secret beyond this machine. The brokers that controller.quorum.voters \
+         ADDRESS:PORT, which needs interbroker.ssl.keystore.location or interbroker.secret beyond this machine. The brokers that controller.quorum.voters \
          names found a cluster once all of them were there: they share its metadata, replicate partitions, and lead in \
          place of one that fails. Others join them (controller.quorum.bootstrap.servers). Empty: this broker is a cluster of \
          its own.",
@@ -54,6 +59,10 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed()
     .refuse(refuse_short_secret),
+    text("interbroker.ssl.keystore.location", None, "With it brokers talk by mutual TLS 1.3, and need no interbroker.secret: this broker's private key and certificates, as in ssl.keystore.location."),
+    secret("interbroker.ssl.keystore.password", "The password of that file."),
+    text("interbroker.ssl.truststore.location", None, "The authority of this cluster's brokers. Whoever has a certificate of it is a broker, so it must sign nothing else."),
+    secret("interbroker.ssl.truststore.password", "The password of that file."),
     Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of a journal file, bytes.")
         .fixed(),
     Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Journal files of a core at most.").fixed(),
@@ -122,6 +131,7 @@ pub(super) const DEFS: &[Def] = &[
         "How long a client may leave its replies unread, ms.",
     )
     .fixed(),
+    text("ringlog.audit.topic", None, "A topic that gets what the audit log says, one JSON object a record. It is created where it is missing."),
     Def::new(
         "ringlog.disk.ballast.bytes",
         LONG,
@@ -143,7 +153,7 @@ pub(super) const DEFS: &[Def] = &[
         "ringlog.ssl.crl.location",
         Kind::Text,
         None,
-        "A PEM file with lists of client certificates that their authorities have taken back. It is read again when it changes.",
+        "Lists of revoked certificates, of clients and of other brokers: a PEM or DER file. It is read again when it changes.",
     )
     .fixed(),
     Def::new(

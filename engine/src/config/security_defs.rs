@@ -1,7 +1,7 @@
 //! Settings of encryption, logins and permissions, under Kafka's names.
 //!
 //! Each may be set for one listener alone, as `listener.name.NAME.SETTING`, and some for one mechanism of it, as
-//! `listener.name.NAME.MECHANISM.SETTING`: see [`super::security`].
+//! `listener.name.NAME.MECHANISM.SETTING`: see [`super::security_values`].
 
 use super::def::{Def, Kind};
 
@@ -18,6 +18,25 @@ fn refuse_other_authorizers(value: &str) -> Option<&'static str> {
     )
 }
 
+const PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+
+/// Classes of Kafka whose work is done here.
+const BUILT_IN: [&str; 4] = [
+    PRINCIPAL_BUILDER,
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+];
+
+fn refuse_plug_ins(value: &str) -> Option<&'static str> {
+    (!value.is_empty() && !BUILT_IN.contains(&value))
+        .then_some("Java classes cannot be loaded, and its rules would not hold: take this setting out")
+}
+
+fn refuse_bare_names(value: &str) -> Option<&'static str> {
+    value.split(';').any(|user| !user.trim().is_empty() && !user.contains(':')).then_some("write User:NAME")
+}
+
 fn refuse_rules(value: &str) -> Option<&'static str> {
     auth::subject::MappingRules::parse(value)
         .err()
@@ -30,11 +49,11 @@ fn refuse_versions(value: &str) -> Option<&'static str> {
         .then_some("TLSv1.2 and TLSv1.3 exist here")
 }
 
-const fn text(name: &'static str, default: Option<&'static str>, doc: &'static str) -> Def {
+pub(super) const fn text(name: &'static str, default: Option<&'static str>, doc: &'static str) -> Def {
     Def::new(name, Kind::Text, default, doc).fixed()
 }
 
-const fn secret(name: &'static str, doc: &'static str) -> Def {
+pub(super) const fn secret(name: &'static str, doc: &'static str) -> Def {
     Def::new(name, Kind::Password, None, doc).fixed()
 }
 
@@ -69,11 +88,15 @@ pub(super) const DEFS: &[Def] = &[
          token.",
     )
     .fixed(),
+    Def::new("delegation.token.expiry.time.ms", Kind::Long(1, i64::MAX), Some("86400000"), "How long a delegation token holds unless it is renewed, ms.").fixed(),
+    Def::new("delegation.token.max.lifetime.ms", Kind::Long(1, i64::MAX), Some("604800000"), "How long a delegation token can be renewed, ms.").fixed(),
+    secret("delegation.token.secret.key", "Turns delegation tokens on (KIP-48): the same long random text on all brokers. Another one ends all tokens."),
+    Def::new("principal.builder.class", Kind::Class, Some(PRINCIPAL_BUILDER), "Kafka's default alone exists.").fixed().refuse(refuse_plug_ins),
     Def::new(
         "sasl.enabled.mechanisms",
-        Kind::List(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]),
+        Kind::List(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"]),
         None,
-        "How clients of SASL_PLAINTEXT and SASL_SSL listeners log in. GSSAPI (Kerberos) does not exist here.",
+        "How clients of SASL_PLAINTEXT and SASL_SSL listeners log in. Such a listener is refused with GSSAPI: Kerberos does not exist here.",
     )
     .fixed(),
     secret(
@@ -81,11 +104,13 @@ pub(super) const DEFS: &[Def] = &[
         "For PLAIN the users: `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"her password\";`. \
          Users of SCRAM are metadata (`kafka-configs --entity-type users`, `ringlog user`).",
     ),
-    text("sasl.oauthbearer.expected.audience", Some(""), "For whom tokens must be: one of these, comma-separated. Empty: for anybody."),
+    text("sasl.oauthbearer.expected.audience", Some(""), "For whom tokens must be: one of these, comma-separated. Empty: they must name no audience."),
     text("sasl.oauthbearer.expected.issuer", None, "Who must have issued tokens."),
-    text("sasl.oauthbearer.jwks.endpoint.url", None, "The public keys that sign tokens: a file with a JWKS document, as file:///PATH. It is read again when it changes."),
+    Def::new("sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::Long(0, i64::MAX), Some("3600000"), "How often the keys are fetched from an address, ms; also within seconds of a token that no known key signed.").fixed(),
+    text("sasl.oauthbearer.jwks.endpoint.url", None, "The public keys that sign tokens, a JWKS document: at an https:// or http:// address, or in file:///PATH, which is read again when it changes."),
     Def::new("sasl.oauthbearer.clock.skew.seconds", Kind::Int(0, 3600), Some("30"), "How much the clock of who issues tokens may differ, in seconds.").fixed(),
     text("sasl.oauthbearer.sub.claim.name", Some("sub"), "The claim of a token that names the user."),
+    Def::new("sasl.server.callback.handler.class", Kind::Class, None, "Kafka's OAuthBearerValidatorCallbackHandler may be named: tokens are checked so with or without it.").fixed().refuse(refuse_plug_ins),
     Def::new(
         "ssl.cipher.suites",
         Kind::List(&[]),
@@ -118,5 +143,5 @@ pub(super) const DEFS: &[Def] = &[
     secret("ssl.truststore.certificates", "Authorities of clients as PEM text, in place of ssl.truststore.location."),
     text("ssl.truststore.location", None, "Authorities whose certificates clients may show: a PEM, PKCS12 or JKS file. It is read again when it changes."),
     secret("ssl.truststore.password", "The password of that file."),
-    text("super.users", Some(""), "Who may do everything, whatever ACLs say: `User:admin;User:CN=ops,O=example`."),
+    text("super.users", Some(""), "Who may do everything, whatever ACLs say: `User:admin;User:CN=ops,O=example`.").refuse(refuse_bare_names),
 ];

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use super::def::{self, ConfigError, Def};
-use super::{broker_defs, kept_defs, promised_defs, ringlog_defs, security, security_defs, suggest};
+use super::{broker_defs, kept_defs, promised_defs, ringlog_defs, security_defs, security_values, suggest};
 
 /// What each table holds: settings of Kafka that work here, those of security among them, that change nothing, and that would
 /// promise what does not exist; settings of our own.
@@ -59,7 +59,7 @@ pub(super) fn find(name: &str, value: &str) -> Result<&'static Def, ConfigError>
 pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, ConfigError> {
     static UNKNOWN: Def = Def::new("", super::Kind::Text, None, "");
     const NAME_BYTES_MAX: usize = 255;
-    if let Some(def) = def(name) {
+    if let Some(def) = def(name).or_else(|| security_values::of_listener(name)) {
         return Ok(def);
     }
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
@@ -78,7 +78,7 @@ pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, Conf
 /// A value that cannot be, or one that would promise what does not exist.
 pub fn check_of_listener(name: &str, value: &str) -> Result<bool, ConfigError> {
     let named = |e: ConfigError| ConfigError { name: name.to_owned(), ..e };
-    if let Some(def) = security::of_listener(name) {
+    if let Some(def) = security_values::of_listener(name) {
         return def.check(value.trim()).map(|()| true).map_err(named);
     }
     let Some(rest) = name.strip_prefix("listener.name.") else { return Ok(false) };

@@ -14,6 +14,7 @@ mod create;
 mod delete;
 mod elect;
 mod grow;
+mod level;
 mod membership;
 mod move_to_core;
 mod names;
@@ -32,6 +33,7 @@ pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use delete::{DeleteTopic, DeletedTopic, delete_topics, part_repeated};
 pub use elect::elect_preferred;
 pub use grow::{GrowTopic, grow_topics};
+pub use level::raise_level;
 pub use membership::{
     Life, elect_records, ends_life, fence_records, give_up_records, isr_records, prefer_records,
     register_records, relieve_records,

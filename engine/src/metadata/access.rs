@@ -115,6 +115,17 @@ pub struct Acl {
     pub is_allowed: bool,
 }
 
+impl std::fmt::Display for Acl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Acl { resource_type, name, pattern, principal, host, operation, is_allowed } = self;
+        let permission = if *is_allowed { "allow" } else { "deny" };
+        write!(
+            f,
+            "{permission} {principal} from {host} {operation:?} on {pattern:?} {resource_type:?}:{name}"
+        )
+    }
+}
+
 /// How somebody proves a password.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CredentialKey {

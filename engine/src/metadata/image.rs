@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::access::{Acl, Credentials, Quotas};
 use super::broker::{Broker, BrokerSession};
+use super::delegation::DelegationTokens;
 use super::record::{ConfigResource, MetadataRecord, PartitionState};
 use super::voters::VoterSet;
 use crate::base::{CoreId, NodeId, PartitionKey, ProducerId, TopicId};
@@ -87,6 +88,7 @@ struct State {
     acls: Arc<BTreeSet<Acl>>,
     credentials: Arc<Credentials>,
     quotas: Arc<Quotas>,
+    tokens: Arc<DelegationTokens>,
 }
 
 /// The feature that says how transactions end.
@@ -225,6 +227,18 @@ impl Image {
         &self.0.quotas
     }
 
+    /// Delegation tokens, some of which may have ended.
+    #[must_use]
+    pub fn tokens(&self) -> &DelegationTokens {
+        &self.0.tokens
+    }
+
+    /// The level that a feature was last set to.
+    #[must_use]
+    pub fn feature(&self, name: &str) -> Option<u16> {
+        self.0.features.get(name).copied()
+    }
+
     /// The first producer id that nobody was given.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
@@ -317,6 +331,12 @@ impl Image {
             MetadataRecord::CredentialRemoved { key } => {
                 Arc::make_mut(&mut state.credentials).remove(key);
             }
+            MetadataRecord::TokenSet { token } => {
+                Arc::make_mut(&mut state.tokens).insert(token.id.clone(), token.clone());
+            }
+            MetadataRecord::TokenRemoved { id } => {
+                Arc::make_mut(&mut state.tokens).remove(id);
+            }
             MetadataRecord::QuotaSet { entity, name, amount } => {
                 let quotas = Arc::make_mut(&mut state.quotas);
                 quotas.entry(entity.clone()).or_default().insert(name.clone(), *amount);
@@ -388,6 +408,7 @@ impl Image {
             key: key.clone(),
             credential: credential.clone(),
         }));
+        out.extend(state.tokens.values().map(|token| MetadataRecord::TokenSet { token: token.clone() }));
         for (entity, amounts) in &*state.quotas {
             out.extend(amounts.iter().map(|(name, &amount)| MetadataRecord::QuotaSet {
                 entity: entity.clone(),

@@ -6,6 +6,7 @@
 //! | `image` | topics, partitions, brokers, settings, producer ids, at one moment |
 //! | `broker` | a broker as the cluster knows it |
 //! | `access` | who may do what, who can log in, how much each may take |
+//! | `delegation` | tokens that stand for a user |
 //! | `voters` | who votes on all of this, once that has changed |
 //! | `record` | one change, and its bytes |
 //! | `bytes` | numbers, strings and lists in those bytes |
@@ -24,6 +25,7 @@ mod access;
 mod ballot;
 mod broker;
 pub(crate) mod bytes;
+mod delegation;
 mod entry;
 mod founding;
 mod image;
@@ -41,6 +43,7 @@ pub use access::{
 pub use ballot::{Ballot, decode_ballot, encode_ballot};
 pub use broker::{Broker, BrokerSession, Endpoint};
 pub use bytes::Malformed;
+pub use delegation::{DelegationToken, DelegationTokens};
 pub use entry::{EncodedEntry, Entry, encode_records};
 pub use founding::{Belongs, belongs, bind, cluster_of, is_offered, offer};
 pub use image::{

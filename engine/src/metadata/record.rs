@@ -24,6 +24,8 @@
 //! | 20 | credential removed | key |
 //! | 21 | quota set | entity, name string, f64 amount |
 //! | 22 | quota removed | entity, name string |
+//! | 23 | delegation token set | strings id, owner, requester, list of string renewers, i64 ms of issue, end and latest end, 32 bytes fingerprint, two credentials as in 19 |
+//! | 24 | delegation token removed | id string |
 //!
 //! A partition's state is {list of i32 replicas, list of i32 in-sync replicas, i32 leader (−1 = none),
 //! i32 leader epoch, i32 partition epoch, u16 core}. A resource is {u8 1, topic uuid}, {u8 2, i32 node}
@@ -36,6 +38,8 @@
 //! {list of i32 from, list of i32 to}. They have a version 3 for a partition that had an unclean election: as version 2, with empty lists
 //! where nothing is under way, and then {i32 leader epoch}. All others are written as version 1.
 
+use std::sync::Arc;
+
 use auth::scram::Credential;
 use uuid::Uuid;
 
@@ -45,6 +49,7 @@ use super::access::{
 };
 use super::broker::{Broker, BrokerSession, Endpoint};
 use super::bytes::{Malformed, Reader, put_list, put_string};
+use super::delegation::{DelegationToken, put_token, take_token};
 use super::voters::{VoterSet, put_replicas, take_replicas};
 use crate::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
 use crate::io::Address;
@@ -157,9 +162,17 @@ pub enum MetadataRecord {
     CredentialRemoved { key: CredentialKey },
     QuotaSet { entity: QuotaEntity, name: String, amount: Amount },
     QuotaRemoved { entity: QuotaEntity, name: String },
+    TokenSet { token: Arc<DelegationToken> },
+    TokenRemoved { id: String },
 }
 
 impl MetadataRecord {
+    /// The first version of the protocol between brokers whose speakers can read it.
+    #[must_use]
+    pub fn level(&self) -> u8 {
+        if self.kind() <= 16 { 1 } else { 2 }
+    }
+
     /// Appends its bytes.
     ///
     /// # Panics
@@ -243,6 +256,8 @@ impl MetadataRecord {
                 put_string(out, name);
                 put_amount(out, *amount);
             }
+            MetadataRecord::TokenSet { token } => put_token(out, token),
+            MetadataRecord::TokenRemoved { id } => put_string(out, id),
             MetadataRecord::QuotaRemoved { entity, name } => {
                 put_entity(out, entity);
                 put_string(out, name);
@@ -313,6 +328,8 @@ impl MetadataRecord {
                 amount: take_amount(&mut r)?,
             },
             22 => MetadataRecord::QuotaRemoved { entity: take_entity(&mut r)?, name: r.string()? },
+            23 => MetadataRecord::TokenSet { token: Arc::new(take_token(&mut r)?) },
+            24 => MetadataRecord::TokenRemoved { id: r.string()? },
             _ => return Err(Malformed::UnknownRecord { kind, version }),
         };
         r.end()?;
@@ -355,6 +372,8 @@ impl MetadataRecord {
             MetadataRecord::CredentialRemoved { .. } => 20,
             MetadataRecord::QuotaSet { .. } => 21,
             MetadataRecord::QuotaRemoved { .. } => 22,
+            MetadataRecord::TokenSet { .. } => 23,
+            MetadataRecord::TokenRemoved { .. } => 24,
         }
     }
 }

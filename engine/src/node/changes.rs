@@ -11,16 +11,20 @@ use super::catalog::Catalog;
 use super::control::ControlError;
 use super::core::Core;
 use crate::base::{CoreId, NodeId};
-use crate::controller::{ProducerIds, allocate_producer_ids};
+use crate::controller::{ProducerIds, allocate_producer_ids, raise_level};
 use crate::io::Runtime;
-use crate::metadata::MetadataRecord;
+use crate::metadata::{Credentials, MetadataRecord};
 use crate::node::cluster::propose::NotMade;
+use crate::peer::Protocols;
 
 /// How long a change waits between two attempts, for the quorum to find a leader.
 const AGAIN_AFTER: Duration = Duration::from_millis(5);
 
 /// For so long a change is tried, the turns of others before it included. A quorum finds another leader within a second or two.
 const TRIED_FOR: Duration = Duration::from_secs(10);
+
+/// A live broker dials each other one at least once in this time.
+const DIALLED_WITHIN: Duration = Duration::from_millis(1500);
 
 /// What whoever asks for a change relies on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,9 +76,27 @@ impl<R: Runtime> Core<R> {
     ) -> Result<T, ControlError> {
         let give_up = self.patience(TRIED_FOR);
         let _turn = self.control().turns.enter().await;
+        let dialled = self.monotonic().after(DIALLED_WITHIN);
         loop {
             let catalog = self.catalog();
-            let (records, value) = decide(&catalog);
+            let (mut records, value) = decide(&catalog);
+            let level_of = |node| {
+                if node == self.node.id { Some(Protocols::OURS.last) } else { self.peers.protocol_of(node) }
+            };
+            match raise_level(catalog.image(), &records, level_of) {
+                Ok(None) => {}
+                Ok(Some(raised)) => records.insert(0, raised),
+                // One that has just started has not dialled this one yet.
+                Err(node)
+                    if level_of(node).is_none()
+                        && catalog.image().is_live(node)
+                        && self.monotonic() < dialled =>
+                {
+                    self.runtime.sleep(AGAIN_AFTER).await;
+                    continue;
+                }
+                Err(node) => return Err(ControlError::Older(node)),
+            }
             let is_change = !records.is_empty();
             if !is_change && sure == Sure::OfChanges {
                 // Others may have changed what this was decided on, and nobody but the quorum's leader knows.
@@ -105,6 +127,19 @@ impl<R: Runtime> Core<R> {
                 Err(NotMade::Failed(error)) => return Err(error),
             }
         }
+    }
+
+    /// Adds those of these users that the cluster does not have yet: the first administrator cannot log in to make himself.
+    ///
+    /// # Errors
+    /// As [`Core::change_surely`].
+    pub async fn add_first_users(self: &Rc<Self>, users: Credentials) -> Result<(), ControlError> {
+        let decide = move |catalog: &Catalog| {
+            let new =
+                users.clone().into_iter().filter(|(key, _)| !catalog.image().credentials().contains_key(key));
+            (new.map(|(key, credential)| MetadataRecord::CredentialSet { key, credential }).collect(), ())
+        };
+        self.change_surely(decide).await
     }
 
     /// The brokers that vote on the metadata, as far as this one knows. On core 0.

@@ -1,6 +1,7 @@
 //! What all cores share to know clients: the keys that sign tokens, the meters of limits, and a secret.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use auth::token::KeySet;
@@ -11,11 +12,13 @@ use crate::security::Meters;
 /// The same for every core of a process.
 #[derive(Debug, Default)]
 pub struct Clients {
-    /// What users that do not exist are asked for depends on it, so that nobody can tell them from those who do.
+    /// What users that do not exist are asked for depends on it, so that one login does not tell them from those who do.
     pub secret: Uuid,
     /// Who took how much.
     pub meters: Meters,
     keys: Mutex<BTreeMap<usize, Arc<KeySet>>>,
+    /// Counts tokens that no known key signed: their issuer may have a new one.
+    pub keys_missed: AtomicU64,
 }
 
 impl Clients {

@@ -40,6 +40,9 @@ pub enum ControlError {
     /// The broker that leads the quorum could not write it; its log says why.
     #[error("the change was not made: broker {} could not write it", .0.0)]
     Refused(NodeId),
+    /// It is the first of its kind, and this broker may not be able to read it.
+    #[error("the change was not made: it is the first of its kind, and broker {} is away or too old to read it", .0.0)]
+    Older(NodeId),
 }
 
 /// What somebody tells an observer.

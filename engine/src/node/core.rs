@@ -35,6 +35,7 @@ use crate::node::turns::alone::Alone;
 use crate::node::turns::places::Aside;
 use crate::node::turns::seldom::Seldom;
 use crate::record::Inspector;
+use crate::security::Audit;
 use crate::shard::Shard;
 use crate::{group, txn};
 
@@ -97,8 +98,8 @@ pub struct Core<R: Runtime> {
     pub(super) followed: Signal,
     /// Says of requests that do not parse.
     pub(crate) told: Seldom,
-    /// Says of clients that were refused.
-    pub(crate) refusals: Rc<Seldom>,
+    /// Says who changed what, and who was refused.
+    pub(crate) audit: Rc<Audit>,
 }
 
 impl<R: Runtime> Core<R> {
@@ -142,7 +143,7 @@ impl<R: Runtime> Core<R> {
             stopping: Cell::new(false),
             followed: Signal::new(),
             told: Seldom::default(),
-            refusals: Rc::default(),
+            audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             node,
         })
     }

@@ -12,6 +12,7 @@
 //! | `coordinators` | where what is coordinated lives: decided by a machine, kept in a partition |
 //! | `groups`, `transactions` | the two kinds of that |
 //! | `clients` | what all cores share to know clients |
+//! | `audit_topic` | brings the audit log to its topic |
 //! | `control`, `changes` | changes of the cluster: decided, made durable, told to every core, then answered |
 //! | `core`, `process` | what one core has, and what all of them know |
 //! | `cluster` | several brokers are one: founding, the quorum at work, who is there |
@@ -29,6 +30,7 @@
 //! appends among it in that order too; a lent slice is kept until its release came back; an acknowledgement leaves only
 //! after what it promises holds: see `purgatory`.
 
+mod audit_topic;
 mod catalog;
 mod changes;
 mod clients;

@@ -46,8 +46,8 @@ pub struct Protocols {
 }
 
 impl Protocols {
-    /// Those of this build.
-    pub const OURS: Protocols = Protocols { first: 1, last: 1 };
+    /// Those of this build. Version 2 reads the metadata of users, ACLs, quotas and delegation tokens.
+    pub const OURS: Protocols = Protocols { first: 1, last: 2 };
 
     /// The newest that both speak.
     pub(super) fn common(self, other: Protocols) -> Option<u8> {

@@ -274,7 +274,10 @@ mod tests {
     fn brokers_of_one_cluster_learn_who_the_other_is() {
         let (host, answer) = Greeting::default().run();
         let host = host.expect("a welcome");
-        assert_eq!((host.node, host.cores, host.window, host.protocol), (NodeId(2), 2, 1000, 1));
+        assert_eq!(
+            (host.node, host.cores, host.window, host.protocol),
+            (NodeId(2), 2, 1000, Protocols::OURS.last)
+        );
         let Some(Answer::Welcome(guest, _)) = answer else { panic!("{answer:?}") };
         assert_eq!((guest.node, guest.core, guest.wanted_core), (NodeId(1), CoreId(0), CoreId(1)));
         assert_eq!((guest.incarnation, guest.connection), (Uuid::from_u128(101), 5));

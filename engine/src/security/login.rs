@@ -11,7 +11,7 @@ use super::who::Who;
 
 /// What logins are checked against.
 pub trait Book {
-    /// The password of a user who sends it as it is; `None` for nobody's.
+    /// Whether this is the password of a user of PLAIN.
     fn is_password(&self, user: &str, password: &str) -> bool;
 
     /// What a user, or a delegation token, proves its password with. Never `None`: see [`Credential::of_nobody`].
@@ -23,8 +23,8 @@ pub trait Book {
     /// Why it counts for nothing.
     fn token(&self, token: &str) -> Result<token::Claims, token::TokenError>;
 
-    /// The user for whom a delegation token stands (KIP-48).
-    fn owner(&self, token_id: &str) -> Option<String>;
+    /// The user for whom a delegation token stands (KIP-48), and its end in ms since 1970.
+    fn owner(&self, token_id: &str) -> Option<(String, i64)>;
 }
 
 /// Where a connection is in this.
@@ -33,6 +33,8 @@ pub struct Login {
     step: Step,
     /// The mechanism and the user of the last login.
     before: Option<(Mechanism, String)>,
+    /// What was tried last, in words.
+    attempt: String,
 }
 
 #[derive(Debug, Default)]
@@ -104,13 +106,19 @@ impl Login {
     /// Goes on where another core left off: `user` logged in by `mechanism`.
     #[must_use]
     pub fn again(mechanism: Mechanism, user: &str) -> Login {
-        Login { step: Step::None, before: Some((mechanism, user.to_owned())) }
+        Login { before: Some((mechanism, user.to_owned())), ..Login::default() }
     }
 
     /// The mechanism of the last login.
     #[must_use]
     pub fn mechanism(&self) -> Option<Mechanism> {
         self.before.as_ref().map(|(mechanism, _)| *mechanism)
+    }
+
+    /// For the audit log: the mechanism that was tried last, as whom, or why its token did not count. No secret is in it.
+    #[must_use]
+    pub fn attempt(&self) -> &str {
+        &self.attempt
     }
 
     /// Whether a mechanism was chosen, and has not come to its end.
@@ -135,6 +143,7 @@ impl Login {
     /// # Errors
     /// It is logged in, by another mechanism.
     pub fn choose(&mut self, mechanism: Mechanism, is_raw: bool) -> Result<(), LoginError> {
+        mechanism.name().clone_into(&mut self.attempt);
         if let Some((before, _)) = self.before.as_ref().filter(|(before, _)| *before != mechanism) {
             return Err(LoginError::OtherMechanism { now: mechanism.name(), before: before.name() });
         }
@@ -150,7 +159,9 @@ impl Login {
         let (mechanism, done) = match std::mem::take(&mut self.step) {
             Step::None => return Err(LoginError::NoMechanism),
             Step::Refused { why, .. } => return Err(LoginError::Token(why)),
-            Step::Chosen { mechanism: Mechanism::Plain, .. } => (Mechanism::Plain, plain(message, book)?),
+            Step::Chosen { mechanism: Mechanism::Plain, .. } => {
+                (Mechanism::Plain, plain(message, book, &mut self.attempt)?)
+            }
             Step::Chosen { mechanism: Mechanism::OAuthBearer, is_raw } => {
                 let (token, acts_as) = token::of_message(message)
                     .map_err(|_| LoginError::Credentials(Mechanism::OAuthBearer.name()))?;
@@ -161,7 +172,7 @@ impl Login {
                     }
                     Ok(_) => return Err(LoginError::ActsAsAnother),
                     Err(error) => {
-                        tracing::debug!(%error, "a token was refused");
+                        self.attempt += &format!(": {error}");
                         self.step = Step::Refused { is_raw, why: INVALID_TOKEN };
                         return Ok(Said { answer: INVALID_TOKEN.into(), done: None });
                     }
@@ -170,6 +181,7 @@ impl Login {
             Step::Chosen { mechanism: mechanism @ Mechanism::Scram(hash), is_raw } => {
                 let refused = |_: ScramError| LoginError::Credentials(mechanism.name());
                 let first = ClientFirst::parse(message).map_err(refused)?;
+                self.attempt += &format!(" as {:.249}", first.user);
                 if first.acts_as.as_ref().is_some_and(|name| *name != first.user) {
                     return Err(LoginError::ActsAsAnother);
                 }
@@ -182,8 +194,11 @@ impl Login {
             Step::Proves { mechanism, exchange, user, by_token, .. } => {
                 let refused = || LoginError::Credentials(mechanism.name());
                 let answer = exchange.finish(message).map_err(|_| refused())?;
-                let user = if by_token { book.owner(&user).ok_or_else(refused)? } else { user };
-                let done = Done { user, expires_ms: None, by_token };
+                let (user, expires_ms) = match by_token {
+                    true => book.owner(&user).map(|(owner, end)| (owner, Some(end))).ok_or_else(refused)?,
+                    false => (user, None),
+                };
+                let done = Done { user, expires_ms, by_token };
                 self.settle(mechanism, &done)?;
                 return Ok(Said { answer, done: Some(done) });
             }
@@ -205,7 +220,7 @@ impl Login {
     }
 }
 
-fn plain(message: &[u8], book: &impl Book) -> Result<Done, LoginError> {
+fn plain(message: &[u8], book: &impl Book, attempt: &mut String) -> Result<Done, LoginError> {
     let text = std::str::from_utf8(message).map_err(|_| LoginError::Password)?;
     let mut parts = text.split('\0');
     let (Some(acts_as), Some(user), Some(password), None) =
@@ -213,6 +228,7 @@ fn plain(message: &[u8], book: &impl Book) -> Result<Done, LoginError> {
     else {
         return Err(LoginError::Password);
     };
+    *attempt += &format!(" as {user:.249}");
     if user.is_empty() || !book.is_password(user, password) {
         return Err(LoginError::Password);
     }

@@ -4,11 +4,15 @@
 //! |---|---|
 //! | `who` | the other end of a connection, as far as it has proved that |
 //! | `login` | what a client says before anything else (SASL) |
+//! | `delegation` | how long delegation tokens hold, and who may change that |
+//! | `audit` | what is written down of who did what |
 //! | `authorizer` | whether somebody may do something |
 //! | `hosts` | where an entry holds |
 //! | `quota` | whose limit counts for whom, and how long somebody rests who took too much |
 
+mod audit;
 mod authorizer;
+mod delegation;
 mod hosts;
 mod login;
 mod quota;
@@ -16,8 +20,10 @@ mod quota;
 mod tests;
 mod who;
 
+pub use audit::{Audit, AuditEvent};
 pub use authorizer::Authorizer;
+pub use delegation::{TokenChange, TokenRefusal, TokenWish, add_token, live_hmac};
 pub use hosts::Hosts;
 pub use login::{Book, Done, Login, LoginError, Said};
-pub use quota::{Limits, Meter, MeterKey, Meters, Quota, amounts_for, check_amount};
+pub use quota::{Limits, Meters, Quota, amounts_for, check_amount};
 pub use who::Who;

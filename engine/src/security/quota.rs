@@ -17,10 +17,16 @@ use crate::metadata::{Amount, QuotaEntity, Quotas, Quoted};
 /// How much may be taken ahead of time.
 const AHEAD: Duration = Duration::from_secs(1);
 
-/// The longest rest. Kafka's clients hold a broker for dead that keeps silent for longer than `request.timeout.ms`.
-const REST_MAX: Duration = Duration::from_secs(10);
+/// The most that somebody can owe.
+const OWED_MAX: Duration = Duration::from_hours(1);
 
-/// Meters that are kept. Each is a few hundred bytes; only users and client ids with a limit have one.
+/// The same of a core's time: a core that was held up would else be charged to whoever it worked for.
+const OWED_OF_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The longest that a new connection waits for its turn; it is closed instead (KIP-612).
+const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Meters that are kept. Each is some 50 bytes; only users and client ids with a limit have one.
 const METERS_MAX: usize = 100_000;
 
 /// What is limited.
@@ -32,7 +38,7 @@ pub enum Quota {
     Fetch,
     /// A share of a core's time, in percent.
     Requests,
-    /// Topics and partitions created and deleted a second (KIP-599).
+    /// Partitions created and deleted a second (KIP-599).
     Mutations,
     /// Connections that an address opens a second (KIP-612).
     Connections,
@@ -67,18 +73,13 @@ pub fn check_amount(entity: &QuotaEntity, name: &str, amount: f64) -> Result<(),
     if !amount.is_finite() || amount <= 0.0 {
         return Err(format!("Quota {name} must be greater than 0"));
     }
+    if amount > if *quota == Quota::Connections { i32::MAX.into() } else { i64::MAX as f64 } {
+        return Err(format!("Quota {name} is too large"));
+    }
     if matches!(quota, Quota::Produce | Quota::Fetch | Quota::Connections) && amount.fract() != 0.0 {
         return Err(format!("Configuration {name} must be a whole number"));
     }
     Ok(())
-}
-
-/// Who shares a limit.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct MeterKey {
-    user: Option<Arc<str>>,
-    client_id: Option<Arc<str>>,
-    quota: Quota,
 }
 
 /// The limit that counts for a user with this client id, and who shares it. The most exact of these is taken, as in Kafka: user and
@@ -114,87 +115,93 @@ pub fn amounts_for<'a>(quotas: &'a Quotas, entity: &QuotaEntity) -> impl Iterato
     quotas.get(entity).into_iter().flatten().map(|(name, amount)| (name.as_str(), amount.get()))
 }
 
-/// When what somebody took would have been due, in nanoseconds of the monotonic clock.
-#[derive(Debug, Default)]
-pub struct Meter(AtomicU64);
+/// A limit, shared by all who are held to it together.
+#[derive(Debug)]
+struct Meter {
+    /// How much a second.
+    rate: f64,
+    owed_max: Duration,
+    /// When what was taken would have been due, in nanoseconds of the monotonic clock.
+    due: AtomicU64,
+}
 
 impl Meter {
-    /// Takes `amount` at `rate` a second: how long to rest from now on.
-    pub fn take(&self, now: Instant, amount: f64, rate: f64) -> Duration {
-        let cost = (amount / rate * 1e9).min(u64::MAX as f64 / 4.0) as u64;
-        let due = |before: u64| before.max(now.0).saturating_add(cost);
-        let before = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(due(before)));
-        self.rest_after(now, due(before.unwrap_or_default()))
-    }
-
-    /// How long to rest from now on, taking nothing.
-    pub fn rest(&self, now: Instant) -> Duration {
-        self.rest_after(now, self.0.load(Ordering::Relaxed))
-    }
-
-    fn rest_after(&self, now: Instant, due: u64) -> Duration {
-        Duration::from_nanos(due.saturating_sub(now.0)).saturating_sub(AHEAD).min(REST_MAX)
+    /// Takes `amount`, which may be 0: how long to rest from now on.
+    fn take(&self, now: Instant, amount: f64) -> Duration {
+        let cost = (amount / self.rate * 1e9) as u64;
+        let due = |before: u64| before.max(now.0).saturating_add(cost).min(now.after(self.owed_max).0);
+        let before = self.due.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(due(before)));
+        Duration::from_nanos(due(before.unwrap_or_default()) - now.0).saturating_sub(AHEAD)
     }
 }
 
 /// The meters of all who have limits, for all cores. It is locked when a connection begins, its client id changes, or limits do.
 #[derive(Debug, Default)]
-pub struct Meters(Mutex<FxHashMap<MeterKey, Arc<Meter>>>);
+pub struct Meters(Mutex<FxHashMap<u128, Arc<Meter>>>);
 
 impl Meters {
-    fn of(&self, key: MeterKey) -> Arc<Meter> {
+    /// Another rate has another meter: what was owed at the old one is forgiven.
+    fn of(&self, quota: Quota, rate: f64, sharers: [Option<&str>; 2]) -> Arc<Meter> {
+        // Hashed, since clients choose their ids, of up to 32 KiB.
+        let key = twox_hash::XxHash3_128::oneshot(format!("{quota:?} {rate} {sharers:?}").as_bytes());
         let mut meters = self.0.lock().expect("no holder panics");
         if meters.len() >= METERS_MAX {
-            // Those that nobody holds have forgotten nothing that a new one would not allow either.
             meters.retain(|_, meter| Arc::strong_count(meter) > 1);
         }
-        meters.entry(key).or_default().clone()
+        let owed_max = if quota == Quota::Requests { OWED_OF_TIME_MAX } else { OWED_MAX };
+        meters
+            .entry(key)
+            .or_insert_with(|| Arc::new(Meter { rate, owed_max, due: AtomicU64::new(0) }))
+            .clone()
     }
 
-    /// The limits for a user with this client id, at this address.
+    /// The limits for a user with this client id.
     #[must_use]
-    pub fn limits(&self, quotas: &Quotas, user: &str, client_id: &str, address: IpAddr) -> Limits {
-        let limit = |quota: Quota| {
-            if quota == Quota::Connections {
-                let address = address.to_string();
-                let entity = |ip| QuotaEntity { ip: Some(ip), ..QuotaEntity::default() };
-                let of = |ip| quotas.get(&entity(ip))?.get(quota.name());
-                let amount = of(Quoted::Name(address.clone())).or_else(|| of(Quoted::Default))?;
-                let key = MeterKey { user: None, client_id: Some(address.into()), quota };
-                return Some((amount.get(), self.of(key)));
-            }
+    pub fn limits(&self, quotas: &Quotas, user: &str, client_id: &str) -> Limits {
+        Limits(Quota::ALL.map(|quota| {
             let (amount, entity) = found(quotas, user, client_id, quota)?;
-            let key = MeterKey {
-                user: entity.user.is_some().then(|| user.into()),
-                client_id: entity.client_id.is_some().then(|| client_id.into()),
-                quota,
-            };
-            Some((amount.get(), self.of(key)))
-        };
-        Limits(Quota::ALL.map(limit))
+            let sharers = [entity.user.as_ref().map(|_| user), entity.client_id.as_ref().map(|_| client_id)];
+            Some(self.of(quota, amount.get(), sharers))
+        }))
+    }
+
+    /// A connection comes from an address, to a broker that takes `rate_max` a second: how long it waits. `None`: it is closed, and
+    /// counts for nothing.
+    #[must_use]
+    pub fn connect(
+        &self,
+        quotas: &Quotas,
+        rate_max: Option<u32>,
+        address: IpAddr,
+        now: Instant,
+    ) -> Option<Duration> {
+        const QUOTA: Quota = Quota::Connections;
+        let address = address.to_string();
+        let of = |ip| quotas.get(&QuotaEntity { ip: Some(ip), ..QuotaEntity::default() })?.get(QUOTA.name());
+        let own = of(Quoted::Name(address.clone())).or_else(|| of(Quoted::Default));
+        let meters = [
+            own.map(|rate| self.of(QUOTA, rate.get(), [Some(&address), None])),
+            rate_max.map(|rate| self.of(QUOTA, rate.into(), [None, None])),
+        ];
+        let take =
+            |amount| meters.iter().flatten().map(|meter| meter.take(now, amount)).max().unwrap_or_default();
+        (take(0.0) < CONNECTION_WAIT_MAX).then(|| take(1.0))
     }
 }
 
-/// What counts for one connection: amounts a second, and the meters that it shares.
+/// The meters that one connection shares.
 #[derive(Clone, Debug, Default)]
-pub struct Limits([Option<(f64, Arc<Meter>)>; 5]);
+pub struct Limits([Option<Arc<Meter>>; Quota::ALL.len()]);
 
 impl Limits {
-    /// Whether there is such a limit.
+    /// How much a second, if there is such a limit.
     #[must_use]
-    pub fn has(&self, quota: Quota) -> bool {
-        self.0[quota as usize].is_some()
+    pub fn rate(&self, quota: Quota) -> Option<f64> {
+        self.0[quota as usize].as_ref().map(|meter| meter.rate)
     }
 
-    /// Takes from a limit, if there is one: how long to rest.
-    #[must_use]
+    /// Takes an amount, which may be 0, from a limit if there is one: how long to rest.
     pub fn take(&self, quota: Quota, now: Instant, amount: f64) -> Duration {
-        self.0[quota as usize].as_ref().map_or(Duration::ZERO, |(rate, meter)| meter.take(now, amount, *rate))
-    }
-
-    /// How long to rest, taking nothing.
-    #[must_use]
-    pub fn rest(&self, quota: Quota, now: Instant) -> Duration {
-        self.0[quota as usize].as_ref().map_or(Duration::ZERO, |(_, meter)| meter.rest(now))
+        self.0[quota as usize].as_ref().map_or(Duration::ZERO, |meter| meter.take(now, amount))
     }
 }

@@ -31,6 +31,12 @@ impl Who {
         Who { principal: format!("User:{name}").into(), address, until: None, by_token: false }
     }
 
+    /// Whether nothing was proved.
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        self.name() == "ANONYMOUS"
+    }
+
     /// The name without its kind.
     #[must_use]
     pub fn name(&self) -> &str {

@@ -1,6 +1,6 @@
 //! As much of HTTP as a small page needs: the first line of a request, whatever pieces it comes in.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 
 /// Bytes of a request that are looked at; browsers send a few hundred.
@@ -51,6 +51,31 @@ pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<Ask
             Ok(Asked { method: method.to_owned(), path: path.to_owned() })
         }
         _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+/// A connection that is not read from after a deadline: one read of TLS is as many of its socket as the client likes.
+pub(super) struct Hurried<S>(S, Instant);
+
+impl<S> Hurried<S> {
+    pub(super) fn new(stream: S, patience: Duration) -> Hurried<S> {
+        Hurried(stream, Instant::now() + patience)
+    }
+}
+
+impl<S: Read> Read for Hurried<S> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if Instant::now() > self.1 { Err(io::ErrorKind::TimedOut.into()) } else { self.0.read(into) }
+    }
+}
+
+impl<S: Write> Write for Hurried<S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 

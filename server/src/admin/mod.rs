@@ -25,12 +25,15 @@ mod page;
 mod process;
 mod topics;
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::rustls::{ServerConnection, StreamOwned};
+
 use crate::runtime::clock as clocks;
+use crate::tls::Live;
 
 pub use board::Board;
 pub use lag::Answer;
@@ -38,17 +41,17 @@ pub use lag::Answer;
 /// How long a client may take.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Starts to serve the page; the address that was bound.
+/// Starts to serve the page, by HTTPS if there are keys; the address that was bound.
 ///
 /// # Errors
 /// The address cannot be bound, or no thread can be started.
-pub fn listen(addr: SocketAddr, board: Arc<Board>) -> std::io::Result<SocketAddr> {
+pub fn listen(addr: SocketAddr, keys: Option<Arc<Live>>, board: Arc<Board>) -> std::io::Result<SocketAddr> {
     let listener = TcpListener::bind(addr)?;
     let bound = listener.local_addr()?;
     std::thread::Builder::new().name("admin".to_owned()).spawn(move || {
         for client in listener.incoming().flatten() {
             // A client that goes away is its own business.
-            let _ = answer(client, &board);
+            let _ = serve(client, keys.as_deref(), &board);
         }
     })?;
     Ok(bound)
@@ -80,10 +83,19 @@ type Page = (&'static str, &'static str, String);
 
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-fn answer(mut client: TcpStream, board: &Board) -> std::io::Result<()> {
+fn serve(mut client: TcpStream, keys: Option<&Live>, board: &Board) -> std::io::Result<()> {
     client.set_read_timeout(Some(PATIENCE))?;
     client.set_write_timeout(Some(PATIENCE))?;
-    let asked = http::read(&mut client, PATIENCE)?;
+    let Some(keys) = keys else { return answer(&mut client, board) };
+    let tls = ServerConnection::new(keys.current()).map_err(std::io::Error::other)?;
+    let mut client = StreamOwned::new(tls, http::Hurried::new(client, PATIENCE));
+    answer(&mut client, board)?;
+    client.conn.send_close_notify();
+    client.flush()
+}
+
+fn answer(client: &mut (impl Read + Write), board: &Board) -> std::io::Result<()> {
+    let asked = http::read(client, PATIENCE)?;
     let (status, kind, body) = page(&asked, board)?;
     let length = body.len();
     write!(

@@ -12,6 +12,7 @@
 //! what only Kafka knows.
 
 mod file;
+mod jaas_file;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -103,7 +104,7 @@ impl Config {
     /// The first setting that is unknown or refused.
     pub fn load(sources: &Sources) -> Result<Config, Refused> {
         let mut unknown = Vec::new();
-        let mut layers = Vec::new();
+        let mut layers = Vec::from_iter(jaas_file::layer(&sources.env)?);
         let contents = sources.file.as_deref().map(file::read).transpose()?;
         let containers = of_containers(&sources.env);
         if contents.as_ref().is_some_and(|c| c.is_kafkas) || containers.contains_key("advertised.listeners") {
@@ -255,8 +256,9 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
 fn of_containers(env: &[(String, String)]) -> BTreeMap<String, String> {
     let setting = |(name, value): &(String, String)| {
         let name = KAFKA_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?;
-        let name = name.to_ascii_lowercase().replace('_', ".");
-        broker::def(&name).map(|def| (def.name.to_owned(), value.clone()))
+        let name = name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
+        let is_known = broker::def(&name).is_some() || broker::check_of_listener(&name, value) != Ok(false);
+        is_known.then(|| (name, value.clone()))
     };
     env.iter().filter_map(setting).collect()
 }

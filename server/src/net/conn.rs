@@ -58,6 +58,8 @@ pub(super) struct Marks {
     pub(super) frame_bytes: Cell<usize>,
     /// How much of it is here, bytes.
     pub(super) frame_received: Cell<usize>,
+    /// The connection began, and its handshake or login is not done.
+    pub(super) stranger_since: Cell<Option<Instant>>,
     /// Whether a whole frame ever came.
     pub(super) greeted: Cell<bool>,
     /// The frame waits for receive memory, which others hold.
@@ -86,6 +88,7 @@ impl Conn {
                 starved: Cell::new(false),
                 frame_bytes: Cell::new(0),
                 frame_received: Cell::new(0),
+                stranger_since: Cell::new(Some(now)),
                 greeted: Cell::new(false),
                 blocked_since: Cell::new(None),
                 busy: Cell::new(false),

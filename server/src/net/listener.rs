@@ -14,9 +14,9 @@ use store::runtime::{Task, sleep, spawn};
 use super::Net;
 use super::conn::Conn;
 use super::reader::{End, serve};
-use super::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket, TlsSocket};
+use super::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket};
 use crate::runtime::{Client, CoreRuntime, Known, Moving, Reason, Service, Who, begin_work, fair, hint};
-use crate::tls::{Live, Session};
+use crate::tls::Live;
 
 /// Connections that the kernel holds for us until we accept them.
 const BACKLOG: i32 = 4096;
@@ -191,11 +191,9 @@ impl Net {
             hint::refused(peer, &limit);
             return;
         }
-        let socket = match encryption.map(|encryption| Session::server(encryption.keys.current())) {
-            None => AnySocket::Plain(socket),
-            Some(Ok(session)) => AnySocket::Tls(TlsSocket::new(socket, session)),
+        let Ok(socket) = AnySocket::accepted(socket, encryption.map(|encryption| &*encryption.keys)) else {
             // Its settings were tried when they were read.
-            Some(Err(_)) => return self.admission.leave(peer.ip()),
+            return self.admission.leave(peer.ip());
         };
         self.counters.accepts.add(1);
         let client = Client { peer, listener, moved: None, known: None };

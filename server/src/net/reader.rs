@@ -20,6 +20,12 @@ const LENGTH_BYTES: usize = 4;
 /// Requests that go with a connection to another core, in bytes at most: what a quiet one receives with.
 const CARRIED_BYTES_MAX: usize = RECEIVE_BYTES_MIN;
 
+/// The shortest and the longest frame, beside the settings: a request has at least API key, version and correlation id.
+const FRAME_BYTES: (usize, usize) = (8, usize::MAX);
+
+/// The same before a login: old clients send a mechanism's bare words, and tokens are the longest.
+const STRANGERS_BYTES: (usize, usize) = (1, 64 * 1024);
+
 /// What is kept of a frame above the limit, in bytes: whom to answer, and what.
 const START_BYTES: usize = 4096;
 
@@ -39,7 +45,7 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     received: Vec<u8>,
     service: S,
 ) -> End {
-    let read = match greet(&conn, encryption.as_deref()).await {
+    let read = match Box::pin(greet(&conn, encryption.as_deref(), &service)).await {
         Ok(client) => read_frames(&conn, client, received, &service).await,
         Err(reason) => Err(reason),
     };
@@ -60,13 +66,29 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     End::Closed
 }
 
-/// Waits until both ends have agreed on how it is encrypted: the client, and who it is by its certificate.
-async fn greet(conn: &Conn, encryption: Option<&Encryption>) -> Result<Client, Reason> {
+/// Waits until it is its turn, and both ends have agreed on how it is encrypted: the client, and who it is by its certificate.
+async fn greet(
+    conn: &Conn,
+    encryption: Option<&Encryption>,
+    service: &impl Service<CoreRuntime>,
+) -> Result<Client, Reason> {
     let client = conn.client.clone();
+    if client.moved.is_none() {
+        let Some(wait) = service.admit(client.peer) else {
+            hint::refused(
+                client.peer,
+                &"more come than connection_creation_rate or max.connection.creation.rate allows",
+            );
+            return Err(Reason::Login);
+        };
+        if !wait.is_zero() {
+            store::runtime::sleep(wait).await;
+        }
+    }
     let Some(encryption) = encryption else { return Ok(client) };
     let certificate = conn.socket.greet().await.map_err(|error| {
         if error.kind() == std::io::ErrorKind::InvalidData {
-            conn.net.counters.greetings_bad.add(1);
+            conn.net.counters.tls_handshakes_failed.add(1);
             hint::no_agreement(client.peer, &error);
         }
         Reason::Login
@@ -92,60 +114,63 @@ async fn read_frames<S: Service<CoreRuntime>>(
     conn.out.received(clock::monotonic());
     let marks = &conn.marks;
     loop {
-        let need = match next_frame(inbox.bytes(), conn, service.frame_bytes(&session))? {
-            Frame::Whole(len) => {
-                let work = begin_work();
-                marks.busy.set(true);
-                marks.greeted.set(true);
-                marks.frame_since.set(None);
-                if !conn.out.has_space() {
-                    conn.clone().flush();
-                    conn.out.until_space().await;
-                }
-                if conn.is_closed() || conn.net.is_draining() {
-                    return Ok(None);
-                }
-                inbox.pack_if_tight();
-                let frame = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + len];
-                // Pinned where it is made: each move of it would copy 2 KiB a request.
-                let handled =
-                    flush_if_it_waits(conn, pin!(service.handle(&mut session, frame, &conn.out))).await?;
-                if let Handled::BelongsTo(home) = handled {
-                    conn.clone().flush();
-                    conn.out.until_empty().await;
+        let is_stranger = service.is_stranger(&session);
+        marks.stranger_since.set(marks.stranger_since.get().filter(|_| is_stranger));
+        let need =
+            match next_frame(inbox.bytes(), conn, if is_stranger { STRANGERS_BYTES } else { FRAME_BYTES })? {
+                Frame::Whole(len) => {
+                    let work = begin_work();
+                    marks.busy.set(true);
+                    marks.greeted.set(true);
+                    marks.frame_since.set(None);
+                    if !conn.out.has_space() {
+                        conn.clone().flush();
+                        conn.out.until_space().await;
+                    }
                     if conn.is_closed() || conn.net.is_draining() {
                         return Ok(None);
                     }
-                    let (moved, known) = (Some(clock::monotonic()), service.known(&session));
-                    let client = Client { moved, known, ..conn.client.clone() };
-                    let received = inbox.bytes();
-                    if received.len() <= CARRIED_BYTES_MAX
-                        && let Ok(socket) = conn.socket.hand_over()
-                    {
-                        return Ok(Some((home, Moving { socket, client, received: received.to_vec() })));
+                    inbox.pack_if_tight();
+                    let frame = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + len];
+                    // Pinned where it is made: each move of it would copy 2 KiB a request.
+                    let handled =
+                        flush_if_it_waits(conn, pin!(service.handle(&mut session, frame, &conn.out))).await?;
+                    if let Handled::BelongsTo(home) = handled {
+                        conn.clone().flush();
+                        conn.out.until_empty().await;
+                        if conn.is_closed() || conn.net.is_draining() {
+                            return Ok(None);
+                        }
+                        let (moved, known) = (Some(clock::monotonic()), service.known(&session));
+                        let client = Client { moved, known, ..conn.client.clone() };
+                        let received = inbox.bytes();
+                        if received.len() <= CARRIED_BYTES_MAX
+                            && let Ok(socket) = conn.socket.hand_over()
+                        {
+                            return Ok(Some((home, Moving { socket, client, received: received.to_vec() })));
+                        }
+                        // Too much to carry, or no descriptor to spare: it goes on here, as if it had just come.
+                        session = service.open(client);
+                        continue;
                     }
-                    // Too much to carry, or no descriptor to spare: it goes on here, as if it had just come.
-                    session = service.open(client);
+                    conn.net.counters.requests.add(1);
+                    inbox.consume(LENGTH_BYTES + len);
+                    fair(work).await;
                     continue;
                 }
-                conn.net.counters.requests.add(1);
-                inbox.consume(LENGTH_BYTES + len);
-                fair(work).await;
-                continue;
-            }
-            Frame::TooLarge(len) => {
-                let start = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + START_BYTES.min(len)];
-                let refusal = service.refusal(start, len, &conn.out).ok_or(Reason::BadFrame)?;
-                conn.net.counters.frames_bad.add(1);
-                if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
-                    return Ok(None);
+                Frame::TooLarge(len) => {
+                    let start = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + START_BYTES.min(len)];
+                    let refusal = service.refusal(start, len, &conn.out).ok_or(Reason::BadFrame)?;
+                    conn.net.counters.frames_bad.add(1);
+                    if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
+                        return Ok(None);
+                    }
+                    conn.out.reply(refusal);
+                    marks.frame_since.set(None);
+                    continue;
                 }
-                conn.out.reply(refusal);
-                marks.frame_since.set(None);
-                continue;
-            }
-            Frame::Needs(bytes) => bytes,
-        };
+                Frame::Needs(bytes) => bytes,
+            };
         conn.clone().flush();
         marks.busy.set(false);
         let now = clock::now().mono;

@@ -5,7 +5,7 @@
 //!
 //! | what | is borne | while others wait for its memory |
 //! |---|---|---|
-//! | a new connection without a request | `net.first_frame_ms` | |
+//! | a new connection without a request, or without its login | `net.first_frame_ms` | |
 //! | a request of which nothing comes | `net.frame_ms` | two seconds |
 //! | a request that comes slowly | | at 1 MiB a second (8 KiB if one has all the room); of several large ones the least complete goes, one at each look, so that the others arrive |
 //! | answers that nobody takes | `net.send_stall_ms` | two seconds |
@@ -101,6 +101,9 @@ impl Net {
     /// Why this connection must go now, if it must.
     fn late(&self, conn: &Conn, now: Instant) -> Option<Late> {
         let (settings, marks) = (&self.settings, &conn.marks);
+        if marks.stranger_since.get().is_some_and(|since| now.since(since) > settings.first_frame) {
+            return Some(Late::Silent);
+        }
         if let Some(since) = marks.blocked_since.get() {
             let tight = self.leases.is_tight() || self.buffers.is_full_of_answers();
             let limit =

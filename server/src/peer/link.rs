@@ -10,7 +10,7 @@ use engine::io::{Link, LinkError};
 use smallvec::SmallVec;
 
 use crate::net::socket::{AnySocket, Socket};
-use crate::runtime::MovingSocket;
+use crate::runtime::{MovingSocket, hint};
 
 const LENGTH_BYTES: usize = 4;
 
@@ -50,6 +50,17 @@ impl PeerLink {
     pub(super) fn new(socket: AnySocket, peer: SocketAddr) -> PeerLink {
         PeerLink { socket, peer, arriving: RefCell::default() }
     }
+
+    /// Who accepts waits for nobody's handshake: that is part of the first send or receive, and of its deadline.
+    async fn greeted(&self) -> Result<(), LinkError> {
+        match &self.socket {
+            AnySocket::Tls(socket) if socket.is_new() => socket.greet().await.map_err(|error| {
+                hint::no_agreement(self.peer, &error);
+                LinkError::Ended
+            }),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Link for PeerLink {
@@ -70,6 +81,7 @@ impl Link for PeerLink {
     }
 
     async fn send(&self, frame: &[&[u8]]) -> Result<(), LinkError> {
+        self.greeted().await?;
         let bytes: usize = frame.iter().map(|part| part.len()).sum();
         let length = u32::try_from(bytes).expect("a frame has less than 4 GiB").to_be_bytes();
         let mut torn = Torn { socket: &self.socket, waits: false };
@@ -94,6 +106,7 @@ impl Link for PeerLink {
     }
 
     async fn receive(&self, bytes_max: usize) -> Result<Vec<u8>, LinkError> {
+        self.greeted().await?;
         poll_fn(|cx| {
             let arriving = &mut *self.arriving.borrow_mut();
             loop {

@@ -13,14 +13,16 @@ mod names;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::io::{Address, LinkError, Network};
 
 pub use link::PeerLink;
 
-use crate::net::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket};
+use crate::net::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket, TlsSocket};
 use crate::runtime::hint;
+use crate::tls::{Live, Session};
 use names::Names;
 use store::runtime::sleep;
 
@@ -35,15 +37,28 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct PeerNetwork {
     listener: Rc<RingListener>,
     names: Names,
+    keys: Option<Arc<Live>>,
 }
 
 impl PeerNetwork {
-    /// One that takes connections at this door.
+    /// One that takes connections at this door. With `keys` all its connections are of mutual TLS.
     ///
     /// # Errors
     /// The socket cannot listen.
-    pub fn listen(door: Door) -> io::Result<PeerNetwork> {
-        Ok(PeerNetwork { listener: Rc::new(RingListener::listen(door, BACKLOG)?), names: Names::default() })
+    pub fn listen(door: Door, keys: Option<Arc<Live>>) -> io::Result<PeerNetwork> {
+        Ok(PeerNetwork {
+            listener: Rc::new(RingListener::listen(door, BACKLOG)?),
+            names: Names::default(),
+            keys,
+        })
+    }
+
+    async fn dialled(&self, socket: RingSocket, addr: SocketAddr) -> io::Result<PeerLink> {
+        let Some(keys) = &self.keys else { return Ok(PeerLink::new(AnySocket::Plain(socket), addr)) };
+        let config = keys.dialling().ok_or_else(|| io::Error::other("no authority is trusted"))?;
+        let socket = TlsSocket::new(socket, Session::client(config, &addr.ip().to_string())?);
+        socket.greet().await?;
+        Ok(PeerLink::new(AnySocket::Tls(socket), addr))
     }
 }
 
@@ -56,7 +71,12 @@ impl Network for PeerNetwork {
         // A name may stand for several addresses, of which not every one is listened on.
         for addr in self.names.look_up(to).await.map_err(unreachable)? {
             match RingSocket::dial(addr).await {
-                Ok(socket) => return Ok(PeerLink::new(AnySocket::Plain(socket), addr)),
+                Ok(socket) => {
+                    return self
+                        .dialled(socket, addr)
+                        .await
+                        .map_err(|error| LinkError::Unreachable(format!("TLS: {error}")));
+                }
                 Err(error) => failed = error,
             }
         }
@@ -68,7 +88,10 @@ impl Network for PeerNetwork {
             match self.listener.accept().await {
                 Ok((socket, peer)) => {
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    return PeerLink::new(AnySocket::Plain(socket), peer);
+                    // Its settings were tried when they were read.
+                    if let Ok(socket) = AnySocket::accepted(socket, self.keys.as_deref()) {
+                        return PeerLink::new(socket, peer);
+                    }
                 }
                 // One that gave up meanwhile is no reason to rest.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}

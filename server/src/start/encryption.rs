@@ -1,51 +1,77 @@
-//! The keys of each listener, and who watches their files.
+//! The keys of each port, and who watches their files.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use engine::config::{BrokerSettings, Listener, Protocol};
+use engine::config::exposure::{Exposure, exposures};
+use engine::config::{BrokerSettings, KeySource, TlsSettings};
 
 use super::error::StartError;
 use crate::config::Refused;
 use crate::net::Encryption;
-use crate::runtime::Clients;
-use crate::tls::{Changed, Live, Watch, read_tokens, watch};
+use crate::runtime::{Clients, clock};
+use crate::tls::{Live, Look, Unusable, Watch, issuer_keys, on_change, watch};
 
-/// Reads them, for each listener in their order. From then on new connections use what the files say.
+/// The least time between two questions to an issuer's server: strangers can bring tokens of unknown keys.
+const FETCH_PAUSE: Duration = Duration::from_secs(5);
+
+/// What new connections are encrypted with.
+pub(super) struct Keys {
+    /// For each listener, in their order.
+    pub(super) listeners: Vec<Option<Encryption>>,
+    pub(super) interbroker: Option<Arc<Live>>,
+    pub(super) admin: Option<Arc<Live>>,
+}
+
+/// Reads them. From then on new connections use what the files say.
 pub(super) fn load(
     settings: &BrokerSettings,
     clients: &Arc<Clients>,
-) -> Result<(Vec<Option<Encryption>>, Option<Watch>), StartError> {
-    let (mut encryption, mut watched) = (Vec::new(), Vec::new());
-    for (index, (listener, security)) in
-        settings.listeners.iter().zip(&settings.security.listeners).enumerate()
-    {
-        let refused = |error| Refused(format!("listener {}: {error}", listener.name));
-        if let Some(tokens) = &security.tokens {
-            clients.trust(index, read_tokens(tokens).map_err(refused)?);
-            let (sources, tokens, clients) = (vec![tokens.keys.clone()], tokens.clone(), clients.clone());
-            let renew = move || read_tokens(&tokens).map(|keys| clients.trust(index, keys));
-            watched.push(Changed { sources, renew: Box::new(renew) });
+) -> Result<(Keys, Option<Watch>), StartError> {
+    let (security, mut listeners, mut looks) = (&settings.security, Vec::new(), Vec::new());
+    let refused = |port: &str, error: Unusable| Refused(format!("listener {port}: {error}"));
+    for (index, (listener, own)) in settings.listeners.iter().zip(&security.listeners).enumerate() {
+        if let Some(tokens) = &own.tokens {
+            looks.push(follow_issuer(&tokens.keys, index, clients).map_err(|e| refused(&listener.name, e))?);
         }
-        let keys = security.tls.as_ref().map(Live::load).transpose().map_err(refused)?.map(Arc::new);
-        if let Some(keys) = &keys {
-            let (sources, keys) = (keys.sources(), keys.clone());
-            watched.push(Changed { sources, renew: Box::new(move || keys.renew()) });
-        }
-        encryption.push(keys.map(|keys| Encryption { keys, names: security.names.clone() }));
-        warn_if_open(listener, security.protocol);
+        let keys = live(own.tls.as_ref(), &mut looks).map_err(|e| refused(&listener.name, e))?;
+        listeners.push(keys.map(|keys| Encryption { keys, names: own.names.clone() }));
     }
-    let watch = watch(watched).map_err(|e| StartError::failed(format!("no thread to watch keys: {e}")))?;
-    Ok((encryption, watch))
+    let interbroker =
+        live(security.interbroker.as_ref(), &mut looks).map_err(|e| refused("interbroker", e))?;
+    let admin = live(security.admin.as_ref(), &mut looks).map_err(|e| refused("admin", e))?;
+    for Exposure { port, lacks, advice } in exposures(settings) {
+        tracing::warn!(port, "a port beyond this machine has no {lacks}; {advice}");
+    }
+    let watch = watch(looks).map_err(|e| StartError::failed(format!("no thread to watch keys: {e}")))?;
+    Ok((Keys { listeners, interbroker, admin }, watch))
 }
 
-/// A port beyond this machine where anybody may do anything.
-fn warn_if_open(listener: &Listener, protocol: Protocol) {
-    let is_local = listener.host == "localhost"
-        || listener.host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
-    if protocol == Protocol::Plaintext && !is_local {
-        tracing::warn!(
-            listener = %listener,
-            "anybody who reaches this port reads and deletes everything: see engine/docs/security.md"
-        );
-    }
+fn live(settings: Option<&TlsSettings>, looks: &mut Vec<Look>) -> Result<Option<Arc<Live>>, Unusable> {
+    let keys = settings.map(Live::load).transpose()?.map(Arc::new);
+    looks.extend(keys.clone().map(|keys| on_change(keys.sources(), move || keys.renew())));
+    Ok(keys)
+}
+
+/// Has a listener trust an issuer's keys, now and as they change.
+fn follow_issuer(source: &KeySource, listener: usize, clients: &Arc<Clients>) -> Result<Look, Unusable> {
+    let (from, trusting, clients) = (source.clone(), clients.clone(), clients.clone());
+    let renew = move || issuer_keys(&from).map(|keys| trusting.trust(listener, keys));
+    renew()?;
+    let refresh = match source {
+        KeySource::File(path) => return Ok(on_change(vec![path.clone()], renew)),
+        KeySource::Url { refresh, .. } => *refresh,
+    };
+    let (mut fetched, mut missed, mut has_failed) = (clock::monotonic(), 0, false);
+    Ok(Box::new(move || {
+        let (age, missed_now) =
+            (clock::monotonic().since(fetched), clients.keys_missed.load(Ordering::Relaxed));
+        if age >= refresh || (age >= FETCH_PAUSE && (has_failed || missed_now != missed)) {
+            let tell =
+                |error: &Unusable| tracing::error!(%error, "the keys of tokens stay those fetched before");
+            has_failed = renew().inspect_err(tell).is_err();
+            (fetched, missed) = (clock::monotonic(), missed_now);
+        }
+    }))
 }

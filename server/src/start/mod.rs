@@ -6,7 +6,8 @@
 //! | `directory` | looks whether the data directory is still there |
 //! | `error` | why a broker does not start, with the exit code |
 //! | `doors` | the ports: every listener on every core |
-//! | `encryption` | the keys of each listener, and who watches their files |
+//! | `encryption` | the keys of each port, and who watches their files |
+//! | `first_users` | users that wait in the data directory for its next start |
 //! | `node_file` | `node.json` and the mark of a clean stop |
 //! | `memory` | how much memory the process may have, and what of its sizes that leaves |
 //! | `mailboxes` | the ways between cores |
@@ -22,6 +23,7 @@ mod directory;
 mod doors;
 mod encryption;
 mod error;
+mod first_users;
 mod mailboxes;
 mod memory;
 mod node_file;
@@ -41,6 +43,7 @@ use store::data_dir::{DataDir, DirectIo, drop_ballast, probe_direct_io, space};
 use uuid::Uuid;
 
 pub use error::StartError;
+pub use first_users::leave_first_users;
 
 use crate::admin::{self, Board};
 use crate::config::Config;
@@ -169,7 +172,10 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     let Doors { bound, advertised, direct, peers, per_core } = doors::open(&config, cores as u16)?;
     let origin = node_file::open(&data, config.broker.node_id)?;
     let clients = Arc::new(Clients::new(Uuid::new_v4()));
-    let (encryption, watch) = encryption::load(&config.broker, &clients)?;
+    let of_users = |e| StartError::precondition(format!("the file first_users in {}: {e}", data.display()));
+    let first_users =
+        if config.read_only { Default::default() } else { first_users::read(&data).map_err(of_users)? };
+    let (keys, watch) = encryption::load(&config.broker, &clients)?;
 
     let admission = Admission::new(serve::connection_limits(&config.broker, descriptors));
     let stages = Arc::new(Stages::default());
@@ -207,14 +213,21 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         request_bytes_max: sizes.request_bytes_max,
         data: data.clone(),
         admission: Arc::new(admission),
-        encryption,
+        keys,
+        first_users,
         descriptors,
         stages: stages.clone(),
         board: board.clone(),
     });
     let cores = start_cores(&shared, &cpus, per_core, stop)?;
+    if !shared.first_users.is_empty() {
+        first_users::remove(&data).map_err(of_users)?;
+    }
     let watchman = Watchman::begin(data.clone(), cores.len(), standing.clone())?;
-    let listen = |addr| admin::listen(addr, board).map_err(|e| StartError::port("admin.listen", addr, &e));
+    let listen = |addr| {
+        admin::listen(addr, shared.keys.admin.clone(), board)
+            .map_err(|e| StartError::port("admin.listen", addr, &e))
+    };
     let admin = shared.config.admin.map(listen).transpose()?;
     let stop = shared.config.stop;
     let _watchman = watchman;

@@ -27,7 +27,7 @@ use super::mailboxes::Mailboxes;
 use super::stage::{Stage, Stages};
 use crate::admin::{Answer, Board};
 use crate::config::Config;
-use crate::net::{Admission, Encryption, Limits, Net, NetSettings};
+use crate::net::{Admission, Limits, Net, NetSettings};
 use crate::peer::PeerNetwork;
 use crate::runtime::{Core, CoreRuntime, Handler, clock};
 
@@ -45,8 +45,9 @@ pub(super) struct Shared {
     pub(super) request_bytes_max: usize,
     pub(super) data: PathBuf,
     pub(super) admission: Arc<Admission>,
-    /// How each listener's connections are encrypted.
-    pub(super) encryption: Vec<Option<Encryption>>,
+    pub(super) keys: super::encryption::Keys,
+    /// Users that `ringlog cluster init` has left.
+    pub(super) first_users: engine::metadata::Credentials,
     /// How many connections and files there may be.
     pub(super) descriptors: Descriptors,
     pub(super) stages: Arc<Stages>,
@@ -80,7 +81,12 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
     let result = async {
         let shared = parts.shared.clone();
         let disk = open_disk(&shared).await?;
-        let network = parts.doors.peers.take().map(PeerNetwork::listen).transpose();
+        let network = parts
+            .doors
+            .peers
+            .take()
+            .map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone()))
+            .transpose();
         let network = network.map_err(|e| cannot_listen(parts.id, e))?;
         let membership = match (&network, &shared.peers) {
             (Some(network), Some(peers)) => {
@@ -243,7 +249,8 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
     });
     parts.mailboxes.open(&core);
     let mut jobs = core.start_jobs(&shared.setup);
-    let opened = parts.doors.peers.map(PeerNetwork::listen).transpose();
+    let opened =
+        parts.doors.peers.map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone())).transpose();
     let network = network.or(opened.map_err(|e| cannot_listen(core.id, e))?);
     if let (Some(network), Some(setup)) = (network, &shared.peers) {
         jobs.extend(core.start_peers(&network, setup));
@@ -252,13 +259,19 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
         jobs.extend(core.start_cluster(life.clone()));
         unless_stopped(&shared, core.until_registered(&life.session)).await?;
     }
+    if core.id == CoreId(0) && !shared.first_users.is_empty() {
+        let added = core.add_first_users(shared.first_users.clone()).await;
+        added.map_err(|e| {
+            StartError::failed(format!("the users of `ringlog cluster init`: {e}; start again"))
+        })?;
+    }
     let mut beside = vec![spawn(net.clone().run_sweep())];
     if shared.config.admin.is_some() {
         beside.push(spawn(publish(core.clone(), net.clone(), shared.board.clone())));
     }
     let mut doors = Vec::new();
     for (listener, door) in parts.doors.clients.into_iter().enumerate() {
-        let (handler, encryption) = (Handler::new(core.clone()), shared.encryption[listener].clone());
+        let (handler, encryption) = (Handler::new(core.clone()), shared.keys.listeners[listener].clone());
         let task = net.listen(door, listener, encryption, handler).map_err(|e| cannot_listen(core.id, e))?;
         doors.push(task);
     }

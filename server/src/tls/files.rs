@@ -4,13 +4,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use auth::keys::{FILE_BYTES_MAX, KeyError, certificates, identities};
-use auth::rustls::ServerConfig;
-use auth::rustls::pki_types::pem::PemObject;
-use auth::rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
-use auth::tls::{ServerSide, TlsError};
-use auth::token::KeySet;
-use engine::config::{Hidden, Store, TlsSettings, TokenSettings};
+use auth::keys::{FILE_BYTES_MAX, KeyError, certificates, identities, revocations};
+use auth::rustls::pki_types::CertificateDer;
+use auth::rustls::{ClientConfig, ServerConfig};
+use auth::tls::{ClientAuth, ClientSide, ServerSide, TlsError};
+use engine::config::{Hidden, Store, TlsSettings};
 
 /// A file, or what is in it, that is of no use.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +24,7 @@ pub enum Unusable {
     Tls(#[from] TlsError),
 }
 
-fn read(path: &str) -> Result<Vec<u8>, Unusable> {
+pub(super) fn read(path: &str) -> Result<Vec<u8>, Unusable> {
     let unread = |error| Unusable::Unread(path.to_owned(), error);
     let mut bytes = Vec::new();
     File::open(path).map_err(unread)?.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes).map_err(unread)?;
@@ -44,33 +42,40 @@ fn contents(store: &Store) -> Result<(String, Vec<u8>, Option<&str>), Unusable> 
     }
 }
 
-fn trusted(store: &Store) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+pub(super) fn trusted(store: &Store) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     let (name, bytes, password) = contents(store)?;
     certificates(&bytes, password).map_err(|error| Unusable::Keys(name, error))
 }
 
-/// What connections of a listener are encrypted with.
-pub(super) fn server(settings: &TlsSettings) -> Result<Arc<ServerConfig>, Unusable> {
+/// What connections are encrypted with.
+#[derive(Debug)]
+pub(super) struct Configs {
+    pub(super) server: Arc<ServerConfig>,
+    /// For dialling others of the same authority, where there is one.
+    pub(super) client: Option<Arc<ClientConfig>>,
+}
+
+pub(super) fn configs(settings: &TlsSettings) -> Result<Configs, Unusable> {
     let (name, bytes, password) = contents(&settings.keys)?;
     let key_password = settings.key_password.as_ref().map(|Hidden(password)| password.as_str());
-    let identities =
-        identities(&bytes, password, key_password).map_err(|error| Unusable::Keys(name, error))?;
-    let revoked = match &settings.revoked {
-        None => Vec::new(),
-        Some(path) => {
-            let lists =
-                CertificateRevocationListDer::pem_slice_iter(&read(path)?).collect::<Result<Vec<_>, _>>();
-            lists.map_err(|error| Unusable::Text(path.clone(), error.to_string()))?
-        }
-    };
+    let lists =
+        |path: &String| revocations(&read(path)?).map_err(|error| Unusable::Keys(path.clone(), error));
     let side = ServerSide {
-        identities,
+        identities: identities(&bytes, password, key_password)
+            .map_err(|error| Unusable::Keys(name, error))?,
         client_auth: settings.client_auth,
         trusted: settings.trusted.as_ref().map(trusted).transpose()?.unwrap_or_default(),
-        revoked,
+        revoked: settings.revoked.as_ref().map(lists).transpose()?.unwrap_or_default(),
         ciphers: settings.ciphers.clone(),
     };
-    Ok(side.build()?)
+    let server = side.build()?;
+    let ServerSide { identities, trusted, revoked, ciphers, client_auth } = side;
+    // The authority says who is a broker; which one it is, whatever its address, the greeting tells.
+    let dialling =
+        ClientSide { identity: identities.into_iter().next(), trusted, checks_names: false, ciphers };
+    let client =
+        (client_auth == ClientAuth::Required).then(|| dialling.build_refusing(&revoked)).transpose()?;
+    Ok(Configs { server, client })
 }
 
 /// The files that it comes from.
@@ -81,13 +86,4 @@ pub(super) fn sources(settings: &TlsSettings) -> Vec<String> {
     };
     let trusted = settings.trusted.as_ref().and_then(path);
     path(&settings.keys).into_iter().chain(trusted).chain(settings.revoked.clone()).collect()
-}
-
-/// The public keys that sign tokens.
-///
-/// # Errors
-/// A file that cannot be read, or has none.
-pub fn read_tokens(settings: &TokenSettings) -> Result<KeySet, Unusable> {
-    let text = String::from_utf8_lossy(&read(&settings.keys)?).into_owned();
-    KeySet::parse(&text).map_err(|why| Unusable::Text(settings.keys.clone(), why))
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use auth::rustls::ServerConfig;
+use auth::rustls::{ClientConfig, ServerConfig};
 use engine::config::TlsSettings;
 
 use super::files::{self, Unusable};
@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Live {
     settings: TlsSettings,
-    current: Mutex<Arc<ServerConfig>>,
+    current: Mutex<files::Configs>,
 }
 
 impl Live {
@@ -30,7 +30,7 @@ impl Live {
     /// # Errors
     /// One of them is of no use.
     pub fn load(settings: &TlsSettings) -> Result<Live, Unusable> {
-        Ok(Live { settings: settings.clone(), current: Mutex::new(files::server(settings)?) })
+        Ok(Live { settings: settings.clone(), current: Mutex::new(files::configs(settings)?) })
     }
 
     /// What the next connection gets.
@@ -39,7 +39,12 @@ impl Live {
     /// Never: no holder of the lock panics.
     #[must_use]
     pub fn current(&self) -> Arc<ServerConfig> {
-        self.current.lock().expect("no holder panics").clone()
+        self.current.lock().expect("no holder panics").server.clone()
+    }
+
+    /// What others of the same authority are dialled with; `None` unless certificates are required.
+    pub(crate) fn dialling(&self) -> Option<Arc<ClientConfig>> {
+        self.current.lock().expect("no holder panics").client.clone()
     }
 
     /// The files that it comes from.
@@ -56,18 +61,27 @@ impl Live {
     /// # Panics
     /// Never: no holder of the lock panics.
     pub fn renew(&self) -> Result<(), Unusable> {
-        let renewed = files::server(&self.settings)?;
+        let renewed = files::configs(&self.settings)?;
         *self.current.lock().expect("no holder panics") = renewed;
         Ok(())
     }
 }
 
-/// What happens when one of some files has changed.
-pub struct Changed {
-    /// The files.
-    pub sources: Vec<String>,
-    /// Reads them.
-    pub renew: Box<dyn Fn() -> Result<(), Unusable> + Send>,
+/// Looks whether something has to be read again, and does so.
+pub type Look = Box<dyn FnMut() + Send>;
+
+/// Calls `renew` when one of these files has changed.
+pub fn on_change(sources: Vec<String>, renew: impl Fn() -> Result<(), Unusable> + Send + 'static) -> Look {
+    let mut seen = stamps(&sources);
+    Box::new(move || {
+        if std::mem::replace(&mut seen, stamps(&sources)) == seen {
+            return;
+        }
+        match renew() {
+            Ok(()) => tracing::info!(files = sources.join(", "), "read again: new connections use it"),
+            Err(error) => tracing::error!(%error, "not read again: what was there before holds"),
+        }
+    })
 }
 
 /// Watches files until it is dropped.
@@ -96,32 +110,20 @@ fn stamps(sources: &[String]) -> Vec<Stamp> {
     sources.iter().map(stamp).collect()
 }
 
-/// Watches these files; `None` where there are none.
+/// Takes these looks once a second; `None` where there are none.
 ///
 /// # Errors
 /// There can be no thread.
-pub fn watch(all: Vec<Changed>) -> io::Result<Option<Watch>> {
+pub fn watch(mut all: Vec<Look>) -> io::Result<Option<Watch>> {
     if all.is_empty() {
         return Ok(None);
     }
     let ends = Arc::new(AtomicBool::new(false));
     let told = ends.clone();
-    let mut seen: Vec<Vec<Stamp>> = all.iter().map(|one| stamps(&one.sources)).collect();
     let look = move || {
         while !told.load(Ordering::Relaxed) {
+            all.iter_mut().for_each(|look| look());
             std::thread::park_timeout(LOOK_EVERY);
-            for (one, seen) in all.iter().zip(&mut seen) {
-                let now = stamps(&one.sources);
-                if now == *seen {
-                    continue;
-                }
-                *seen = now;
-                let files = one.sources.join(", ");
-                match (one.renew)() {
-                    Ok(()) => tracing::info!(files, "read again: new connections use it"),
-                    Err(error) => tracing::error!(%error, "not read again: what was there before holds"),
-                }
-            }
         }
     };
     let thread = std::thread::Builder::new().name("keys".to_owned()).spawn(look)?;

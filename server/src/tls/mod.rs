@@ -5,11 +5,14 @@
 //! | `session` | one connection's, without its socket: bytes in, bytes out |
 //! | `live` | keys and certificates, read again when their files change |
 //! | `files` | reads them |
+//! | `issuer` | the public keys that sign tokens |
 
 mod files;
+mod issuer;
 mod live;
 mod session;
 
-pub use files::{Unusable, read_tokens};
-pub use live::{Changed, Live, Watch, watch};
+pub use files::Unusable;
+pub use issuer::issuer_keys;
+pub use live::{Live, Look, Watch, on_change, watch};
 pub use session::Session;

@@ -13,8 +13,7 @@ use auth::rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, Ser
 /// What one call takes from a socket at most, in bytes. Every core has one such buffer.
 const RECEIVED_AT_ONCE: usize = 64 * 1024;
 
-/// Enciphered bytes of a connection that its socket has not taken yet, at most: what a client that does not read costs, beside the
-/// 20 KiB of its keys.
+/// Enciphered bytes of a connection that its socket has not taken yet, at most: what a client that does not read costs.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
 
 thread_local! {
@@ -94,18 +93,24 @@ impl Session {
         self.tls.is_handshaking()
     }
 
-    /// Goes on until both ends have agreed.
+    /// Takes the other end's next bytes of the handshake, for [`Session::greet`].
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`]; the socket's; the other end does not fit.
-    pub fn greet(&mut self, receive: Receive<'_>) -> io::Result<()> {
-        while self.tls.is_handshaking() {
-            let mut nothing = [];
-            if self.more(&mut nothing, &mut 0, receive)? == 0 {
-                return Err(ErrorKind::UnexpectedEof.into());
-            }
-        }
-        Ok(())
+    /// [`ErrorKind::WouldBlock`]; the socket's; the other end is gone.
+    pub fn hear(&mut self, receive: Receive<'_>) -> io::Result<()> {
+        let mut bytes = [0; 4096];
+        let n = if self.has_ended { 0 } else { receive(&mut bytes)? };
+        self.raw.extend_from_slice(&bytes[..n]);
+        if n == 0 { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+    }
+
+    /// Works on what was heard: up to a millisecond of signing.
+    ///
+    /// # Errors
+    /// The other end does not fit.
+    pub fn greet(&mut self) -> io::Result<()> {
+        let raw = std::mem::take(&mut self.raw);
+        self.decipher(&raw, &mut [], &mut 0)
     }
 
     /// Deciphers what is there, as far as it fits; 0 at the end.
@@ -167,8 +172,10 @@ impl Session {
             self.take(into, taken)?;
             // It takes no more while much is unread.
             match self.tls.read_tls(&mut raw) {
+                // The other end has said its last word: what follows counts for nothing.
+                Ok(0) => break,
                 Ok(_) => {}
-                Err(_) if *taken == into.len() => {
+                Err(error) if *taken == into.len() && error.kind() != ErrorKind::InvalidData => {
                     self.raw = raw.to_vec();
                     return Ok(());
                 }

@@ -14,7 +14,7 @@ const HOST: &str = "127.1";
 
 fn open() -> (PeerNetwork, Address) {
     let (addr, mut doors) = bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1).expect("a free port");
-    let network = PeerNetwork::listen(doors.remove(0)).expect("a listener");
+    let network = PeerNetwork::listen(doors.remove(0), None).expect("a listener");
     (network, Address { host: HOST.to_owned(), port: addr.port() })
 }
 

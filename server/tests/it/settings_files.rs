@@ -97,21 +97,14 @@ fn properties_are_read_as_java_reads_them() {
 #[test]
 fn what_asks_for_protection_that_is_not_there_is_refused_in_one_sentence() {
     let cases = [
-        ("listeners=SASL_SSL://:9094", "SASL_SSL does not exist yet"),
+        ("listeners=SASL_SSL://:9094", "has no key"),
         (
             "listeners=PLAIN://:1,TLS://:2\nlistener.security.protocol.map=PLAIN:PLAINTEXT,TLS:SSL",
-            "SSL does not exist",
+            "has no key",
         ),
-        ("ssl.keystore.location=/etc/kafka/keystore.jks", "TLS does not exist yet"),
-        ("listener.name.external.ssl.keystore.location=/k", "TLS does not exist yet"),
-        (
-            "listener.name.x.scram-sha-256.sasl.jaas.config=o.a.k.ScramLoginModule required;",
-            "cannot log in yet",
-        ),
-        (
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "permissions do not exist",
-        ),
+        ("listener.name.x.principal.builder.class=org.example.Builder", "Java classes cannot be loaded"),
+        ("authorizer.class.name=org.example.Authorizer", "Java classes cannot be loaded"),
+        ("interbroker.ssl.keystore.location=/k", "interbroker.ssl.truststore.location"),
         ("process.roles=controller", "needs no controllers"),
         ("log.dirs=/disk1,/disk2", "only one data directory"),
         ("log.dirs=${env:DATA}", "config provider \"env\""),
@@ -175,4 +168,24 @@ fn the_environment_of_kafkas_containers_is_taken_below_our_own() {
     let told = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://broker.example:9092")].map(pair).to_vec();
     let config = Config::load(&Sources { env: told, ..Sources::default() }).unwrap();
     assert_eq!(config.broker.listeners[0].to_string(), "PLAINTEXT://:9092", "or nobody could follow it");
+}
+
+#[test]
+fn users_come_from_the_jaas_file_and_the_environment_of_a_container() {
+    let dir = crate::harness::directory();
+    let path = dir.path().join("jaas.conf");
+    let text = "Client { a.PlainLoginModule required user_no=x; };\nKafkaServer{ // ours\n a.ScramLoginModule required;\n\
+                a.PlainLoginModule required /* user_old=x */ user_alice=\"a//b\";};";
+    std::fs::write(&path, text).unwrap();
+    let env = [
+        ("KAFKA_OPTS", &*format!("-Xmx1G -Djava.security.auth.login.config={}", path.display())),
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:1"),
+        ("KAFKA_LISTENER_NAME_SASL__PLAINTEXT_SASL_ENABLED_MECHANISMS", "PLAIN"),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+    .into();
+    let config = server::Config::load(&server::Sources { env, ..Default::default() }).unwrap();
+    let users =
+        config.broker.security.listeners[0].passwords.iter().map(|(user, password)| (&**user, &*password.0));
+    assert_eq!(users.collect::<Vec<_>>(), [("alice", "a//b")]);
 }

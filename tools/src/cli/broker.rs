@@ -4,12 +4,12 @@ use clap::{Args, Subcommand};
 
 use super::cluster::Cluster;
 use super::connect::Brokers;
-use super::exit;
 use super::output::{Look, Output, print_json};
 use super::placement::decommission::{self, DecommissionArgs};
 use super::placement::rebalance::{self, RebalanceArgs};
 use super::status::Status;
 use super::table::terminal_columns;
+use super::{certs, exit, init};
 
 const STATUS_CODES: &str = "\
 Exit codes:
@@ -48,6 +48,10 @@ enum ClusterCommand {
     Status,
     /// Print its id alone
     Id,
+    /// Give a data directory its first SCRAM users, before its broker starts
+    Init(init::InitArgs),
+    /// Make keys and certificates for brokers and clients
+    Certs(certs::CertsArgs),
     /// Spread bytes, replicas and leaders over brokers, disks and racks, while clients work
     Rebalance(RebalanceArgs),
     /// Move everything off a broker, wait until it is stopped, and forget it
@@ -82,8 +86,12 @@ enum BrokerCommand {
 
 /// Runs `ringlog cluster`; the exit code.
 pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
-    let mut cluster = Cluster::connect(&args.brokers)?;
     let look = args.output.look();
+    let mut cluster = match &args.command {
+        Some(ClusterCommand::Init(args)) => return init::run(args, look).map(|()| 0),
+        Some(ClusterCommand::Certs(args)) => return certs::run(args, look).map(|()| 0),
+        _ => Cluster::connect(&args.brokers)?,
+    };
     if let Some(ClusterCommand::Id) = args.command {
         let id = cluster.id.clone();
         match look {

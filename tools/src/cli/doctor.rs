@@ -5,6 +5,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use engine::config::exposure::exposures;
 use perf::paint::{Verdict, paint};
 use perf::report::units;
 use rustix::fs::{Mode, OFlags, open, statvfs, unlink};
@@ -21,6 +22,9 @@ pub struct DoctorArgs {
     /// Where a broker would keep its data [default: as of `ringlog bench`]
     #[arg(long, value_name = "DIR", default_value_os_t = perf::places::data(), hide_default_value = true)]
     data: PathBuf,
+    /// A broker's settings: also say which of its ports are open to strangers
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     output: Output,
 }
@@ -74,7 +78,17 @@ const DISK_BYTES_MIN: u64 = 4 << 30;
 
 /// Runs the command; the code is 3 if a broker would not start.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
-    let findings = findings(&args.data);
+    let mut findings = findings(&args.data);
+    let sources = server::Sources { file: args.config.clone(), ..server::Sources::default() };
+    let config = server::Config::load(&sources).map_err(server::StartError::from)?;
+    findings.extend(exposures(&config.broker).into_iter().map(|found| Finding {
+        condition: "open port",
+        required: found.lacks.to_owned(),
+        current: found.port,
+        severity: Severity::Warning,
+        passed: false,
+        fix: found.advice,
+    }));
     if args.output.look().is_json() {
         let one = |f: &Finding| {
             json!({"condition": f.condition, "required": f.required, "current": f.current,

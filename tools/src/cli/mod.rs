@@ -5,6 +5,7 @@
 
 pub mod acl;
 pub mod broker;
+mod certs;
 pub mod clock;
 mod cluster;
 pub mod config;
@@ -16,6 +17,7 @@ mod escape;
 pub mod exit;
 mod format;
 pub mod group;
+mod init;
 mod moment;
 mod names;
 mod offsets;

@@ -41,7 +41,7 @@ impl Broker {
         Broker::start_with(dir, id, listen, &talks)
     }
 
-    fn start_with(dir: &Path, id: usize, listen: u16, settings: &[String]) -> Broker {
+    pub(crate) fn start_with(dir: &Path, id: usize, listen: u16, settings: &[String]) -> Broker {
         let data = dir.join(format!("broker-{id}"));
         let mut arguments = vec!["--data".to_owned(), data.display().to_string()];
         arguments.extend(["--listen".to_owned(), format!("127.0.0.1:{listen}")]);
@@ -53,7 +53,7 @@ impl Broker {
         Broker { id, log, arguments, process }
     }
 
-    fn said(&self, what: &str) -> usize {
+    pub(crate) fn said(&self, what: &str) -> usize {
         std::fs::read_to_string(&self.log).expect("a log").matches(what).count()
     }
 

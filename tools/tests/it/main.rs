@@ -16,6 +16,7 @@ mod log;
 #[path = "../faults/process.rs"]
 mod process;
 mod ringlog;
+mod secured_brokers;
 mod self_check;
 mod serve;
 mod serve_settings;

@@ -102,12 +102,13 @@ const ENGINE: &[Row] = &[
 const SERVER: &[Row] = &[
     row("cores", &[]),
     row("config", &["cores"]),
-    row("runtime", &["config"]),
-    row("net", &["config", "runtime"]),
+    row("tls", &[]),
+    row("runtime", &["config", "tls"]),
+    row("net", &["config", "tls", "runtime"]),
     // Its connections are sockets of `net` that say other things.
-    row("peer", &["config", "runtime", "net"]),
-    row("admin", &["config", "runtime"]),
-    row("start", &["config", "cores", "runtime", "net", "peer", "admin"]),
+    row("peer", &["config", "tls", "runtime", "net"]),
+    row("admin", &["config", "tls", "runtime"]),
+    row("start", &["config", "cores", "tls", "runtime", "net", "peer", "admin"]),
 ];
 
 /// A piece of the house and the pieces of one other crate of ours that it may name.

@@ -95,7 +95,7 @@ fn a_reader_of_committed_records_waits_for_what_is_open() {
         end(&w, &shard, 2, true).await;
         assert_eq!((stable(&shard), aborted(&shard, 0).await), (5, vec![0]));
         assert_eq!(aborted(&shard, 2).await, [0], "it reaches into what is read");
-        assert_eq!(aborted(&shard, 4).await, []);
+        assert_eq!(aborted(&shard, 4).await, [0; 0]);
     });
 }
 

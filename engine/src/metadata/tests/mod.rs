@@ -64,6 +64,21 @@ fn credential() -> Credential {
     Credential { salt: vec![1], iterations: 4096, stored_key: vec![2; 64], server_key: vec![3; 64] }
 }
 
+fn token(id: &str) -> MetadataRecord {
+    let token = DelegationToken {
+        id: id.into(),
+        owner: "User:alice".into(),
+        requester: "User:bob".into(),
+        renewers: vec!["User:carol".into()],
+        issued_ms: 1,
+        expires_ms: 2,
+        expires_ms_max: 3,
+        fingerprint: [4; 32],
+        credentials: [credential(), credential()],
+    };
+    MetadataRecord::TokenSet { token: token.into() }
+}
+
 fn entity(user: &str) -> QuotaEntity {
     QuotaEntity { user: Some(Quoted::Name(user.into())), client_id: Some(Quoted::Default), ip: None }
 }
@@ -110,6 +125,9 @@ fn every_kind() -> Vec<MetadataRecord> {
         MetadataRecord::CredentialSet { key: credential_key("alice"), credential: credential() },
         MetadataRecord::CredentialSet { key: credential_key("gone"), credential: credential() },
         MetadataRecord::CredentialRemoved { key: credential_key("gone") },
+        token("kept"),
+        token("gone"),
+        MetadataRecord::TokenRemoved { id: "gone".into() },
         quota("alice", "producer_byte_rate"),
         quota("alice", "gone"),
         MetadataRecord::QuotaRemoved { entity: entity("alice"), name: "gone".into() },

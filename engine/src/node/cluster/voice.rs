@@ -179,6 +179,7 @@ impl<R: Runtime> Core<R> {
                 Ok(word @ (Word::Confirmed { question, .. } | Word::Marked { question, .. })) => {
                     self.take_answer(question, word);
                 }
+                Ok(Word::Audit(events)) => self.runtime.spawn(self.clone().take_audit(events)),
                 Ok(Word::Copies(copies)) => self.receive_copies((from, core), copies),
                 Ok(Word::Copied(copied)) => self.take_answers((from, core), copied),
                 Ok(Word::Lack(lack)) => self.runtime.spawn(self.clone().give((from, core), lack)),

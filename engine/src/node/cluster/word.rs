@@ -20,6 +20,7 @@
 //! | 18 | confirmed | u64 question · i32 leader epoch of the coordinator, −1 if none was asked · list of i16 error codes, one for each partition |
 //! | 19 | mark | u64 question · u64 producer id, u16 epoch, i32 epoch of its coordinator, u8 is committed, u8 transaction.version · list of {topic uuid, i32 partition}: the producer's transaction ends there |
 //! | 20 | marked | u64 question · list of {topic uuid, i32 partition, i16 error code} |
+//! | 21 | audit | list of {i64 ms since 1970, u32 length, JSON}: for the audit topic, which the other one leads |
 //!
 //! Verdicts: 1 made, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
 
@@ -33,6 +34,7 @@ use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
 use crate::metadata::{EncodedEntry, MetadataRecord, Position, ReplicaKey, encode_records};
 use crate::quorum::{Committed, Message};
 use crate::replica::{Copied, Copies, Given, Lack, put_key, take_key, take_offset};
+use crate::security::AuditEvent;
 use crate::shard::Marker;
 use crate::txn::Producer;
 
@@ -95,6 +97,8 @@ pub(crate) enum Word {
     Mark { question: u64, marker: Marker, keys: Vec<PartitionKey> },
     /// What became of that.
     Marked { question: u64, marked: Marked },
+    /// For the audit topic.
+    Audit(Vec<AuditEvent>),
 }
 
 /// Partitions that a producer writes to in its transaction.
@@ -160,6 +164,9 @@ const REACH_BYTES: usize = KEY_BYTES + 12;
 const PLACE_BYTES_MIN: usize = 6;
 const CODE_BYTES: usize = 2;
 
+/// What an event of the audit log takes at least: its time and its length.
+const EVENT_BYTES_MIN: usize = 12;
+
 /// On the way, nobody.
 const NO_LEADER: i32 = -1;
 
@@ -190,6 +197,14 @@ impl Word {
                 put(3, &[*question]);
                 out.push(number);
                 out.extend_from_slice(&u64::to_be_bytes(index));
+            }
+            Word::Audit(events) => {
+                put(21, &[]);
+                put_list(&mut out, events, |out, event| {
+                    out.extend_from_slice(&event.time_ms.to_be_bytes());
+                    out.extend_from_slice(&(event.json.len() as u32).to_be_bytes());
+                    out.extend_from_slice(event.json.as_bytes());
+                });
             }
             Word::Copies(copies) => {
                 put(4, &[]);
@@ -434,6 +449,13 @@ impl Word {
                 let question = r.u64()?;
                 let marked = r.list(KEY_BYTES + CODE_BYTES, |r| Ok((take_key(r)?, take_code(r)?)))?;
                 r.end().map(|()| Word::Marked { question, marked })
+            }
+            21 => {
+                let events = r.list(EVENT_BYTES_MIN, |r| {
+                    let (time_ms, bytes) = (r.i64()?.max(0), r.u32()? as usize);
+                    Ok(AuditEvent { time_ms, json: String::from_utf8_lossy(r.bytes(bytes)?).into_owned() })
+                })?;
+                r.end().map(|()| Word::Audit(events))
             }
             _ => Err(Malformed::Range),
         }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use auth::sasl::Mechanism;
 
@@ -61,14 +62,17 @@ pub trait Service<R: Runtime>: Clone + 'static {
     /// What is remembered of one connection.
     type Session: 'static;
 
+    /// A connection has just come: how long it waits before it is heard. `None`: it is closed, for too many come.
+    fn admit(&self, peer: SocketAddr) -> Option<Duration>;
+
     /// A connection begins, or comes from another core.
     fn open(&self, client: Client) -> Self::Session;
 
     /// Who the client has proved to be by now: another core opens it as that.
     fn known(&self, session: &Self::Session) -> Option<Known>;
 
-    /// The shortest and the largest frame that is taken of it, in bytes: strangers may send little.
-    fn frame_bytes(&self, session: &Self::Session) -> (usize, usize);
+    /// Whether it has yet to log in: strangers may send little, and have little time.
+    fn is_stranger(&self, session: &Self::Session) -> bool;
 
     /// The answer to a frame of `len` bytes, which is above the limit and of which only the beginning is here. It is
     /// sent once the rest has come and was thrown away. `None` if there is none: then the connection is closed.

@@ -113,8 +113,10 @@ counters! {
     unclean_leader_elections: "Leaders elected that were not in sync, by this broker: what only others had is lost.",
     partitions_moved: "Partitions that went from this core to another.",
     loans: "Answers lent to another core.",
-    greetings_bad: "Connections that ended before both sides agreed on how to encrypt them.",
+    tls_handshakes_failed: "Connections that ended before both sides agreed on how to encrypt them.",
     logins: "Logins of clients.",
     logins_refused: "Logins that failed.",
+    authorizations_refused: "Operations that ACLs did not allow.",
+    audit_events_dropped: "Events of the audit log that did not reach ringlog.audit.topic.",
     throttled: "Requests after which a client had to rest, for it took more than its quota.",
 }

@@ -146,6 +146,11 @@ impl Peers {
         nodes
     }
 
+    /// The newest version of the protocol that a broker speaks whose core 0 is connected to this core.
+    pub(crate) fn protocol_of(&self, node: NodeId) -> Option<u8> {
+        self.incoming.borrow().get(&(node, CoreId(0))).map(|incoming| incoming.guest.protocols.last)
+    }
+
     /// Whether there is a connection to this core from that life of a broker.
     pub(crate) fn hears(&self, node: NodeId, incarnation: Uuid) -> bool {
         let incoming = self.incoming.borrow();

@@ -4,6 +4,7 @@ use wire::ErrorCode;
 
 use super::errors::Fault;
 use crate::metadata::{Acl, CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
+use crate::security::Hosts;
 
 const ANY: i8 = 1;
 /// A pattern of either type that fits a name.
@@ -48,6 +49,10 @@ pub(crate) fn created(new: &wire::create_acls::Creation<'_>) -> Result<Acl, Faul
     if !new.principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty()) {
         let message = "expected a string in format principalType:principalName but got";
         return invalid(format!("{message} {:.249}", new.principal));
+    }
+    // A mistyped entry that denies would deny nobody.
+    if new.host.is_empty() || (new.host.contains('/') && Hosts::parse(new.host) == Hosts::None) {
+        return invalid(format!("\"{:.249}\" is neither * nor an address nor a block of them", new.host));
     }
     if [new.resource_name, new.principal, new.host].iter().any(|text| text.len() > TEXT_BYTES_MAX) {
         return invalid(format!("an entry has texts of at most {TEXT_BYTES_MAX} bytes"));

@@ -29,6 +29,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let topics = request.transactions.iter().flat_map(|t| &t.topics).chain(&request.v3_and_below_topics);
     Refused::above_items(topics.map(|topic| topic.partitions.len()))?;
     if version >= VERSION_OF_BROKERS {
+        if let Err(error_code) = call.permit().cluster(Operation::ClusterAction) {
+            call.answer(&Response { error_code, ..Response::default() });
+            return Ok(());
+        }
         let mut results = Vec::with_capacity(request.transactions.len());
         for one in &request.transactions {
             let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
@@ -62,15 +66,13 @@ async fn add<'a, R: Runtime>(
     let permit = call.permit();
     let of_brokers = call.version() >= VERSION_OF_BROKERS;
     let refused = match of_brokers {
-        true => permit.cluster(Operation::ClusterAction),
+        true => Ok(()),
         false => permit.transactional_id(Operation::Write, transactional_id),
     };
     let hidden = |topic: &str| (!of_brokers).then(|| permit.topic(Operation::Write, topic).err()).flatten();
     let mut codes: Vec<ErrorCode> = if let Err(code) = refused {
         all().map(|_| code).collect()
-    } else if topics.iter().any(|topic| hidden(topic.name).is_some()) {
-        all().map(|(topic, _)| hidden(topic).unwrap_or(ErrorCode::OperationNotAttempted)).collect()
-    } else if all().all(exists) {
+    } else if topics.iter().all(|topic| hidden(topic.name).is_none()) && all().all(exists) {
         let partitions: Vec<(String, i32)> = all().map(|(topic, index)| (topic.to_owned(), index)).collect();
         let (transactional_id, count) = (transactional_id.to_owned(), partitions.len());
         if verify_only {
@@ -89,7 +91,7 @@ async fn add<'a, R: Runtime>(
             true => ErrorCode::OperationNotAttempted,
             false => ErrorCode::UnknownTopicOrPartition,
         };
-        all().map(code).collect()
+        all().map(|place| hidden(place.0).unwrap_or_else(|| code(place))).collect()
     };
     let mut codes = codes.drain(..).map(|code| transaction::known(code, call.version(), VERSION_WITH_FENCED));
     let mut result = |partition_index: i32| PartitionResult {

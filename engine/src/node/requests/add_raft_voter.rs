@@ -34,6 +34,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         Ok(voters)
     });
     let (error_code, error_message) = told(changed.await);
+    call.did("added a voter", (!error_code.is_err()).then_some(id));
     call.answer(&Response { error_code, error_message, ..Response::default() });
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! AlterClientQuotas (49): how much a user, a client id or an address may take (KIP-546).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use wire::alter_client_quotas::{Entry, EntryResult, Request, Response};
 
 use super::call::{Call, Refused};
@@ -13,12 +15,24 @@ use crate::security::check_amount;
 type Change = (QuotaEntity, Vec<(String, Option<f64>)>);
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
-    let request: Request<'_> = call.decode()?;
+    let mut request: Request<'_> = call.decode()?;
     Refused::above_items(request.entries.iter().map(|e| e.entity.len() + e.ops.len()))?;
     let permit = call.permit();
     let may = permit.cluster(Operation::AlterConfigs);
-    let mut outcomes: Vec<Result<Change, Fault>> =
-        request.entries.iter().map(|entry| may.map_err(of_permit).and_then(|()| judge(entry))).collect();
+    // An entity that is named twice is answered once, and refused.
+    let (mut outcomes, mut places): (Vec<Result<Change, Fault>>, _) = (Vec::new(), BTreeMap::new());
+    request.entries.retain(|entry| {
+        let (outcome, next) = (may.map_err(of_permit).and_then(|()| judge(entry)), outcomes.len());
+        let place =
+            outcome.as_ref().map_or(next, |(entity, _)| *places.entry(entity.clone()).or_insert(next));
+        match outcomes.get_mut(place) {
+            Some(first) => {
+                *first = Err((wire::ErrorCode::InvalidRequest, "the entity is named twice".to_owned()))
+            }
+            None => outcomes.push(outcome),
+        }
+        place == next
+    });
     let wanted: Vec<Change> = outcomes.iter().flatten().cloned().collect();
     if !request.validate_only && !wanted.is_empty() {
         let change = call.core.change(move |catalog| {
@@ -42,7 +56,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         let names = request.entries.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         let names = names.flat_map(|(entry, _)| &entry.entity);
-        permit.did("altered quotas", names.map(|part| part.entity_name.as_deref().unwrap_or("<default>")));
+        call.did("altered quotas", names.map(|part| part.entity_name.as_deref().unwrap_or("<default>")));
     }
     let entries = request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| {
         let (error_code, error_message) = told(outcome.map(|_| ()));
@@ -55,10 +69,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 fn judge(entry: &Entry<'_>) -> Result<Change, Fault> {
     let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
     let entity = quota_entity::parse(parts)?;
+    let mut named = BTreeSet::new();
     let op = |op: &wire::alter_client_quotas::Op<'_>| {
-        // What is removed needs no amount that could be.
-        let amount = if op.remove { 1.0 } else { op.value };
-        let checked = check_amount(&entity, op.key, amount);
+        let checked = match named.insert(op.key.to_owned()) {
+            false => Err(format!("Duplicate quota key {:.249}", op.key)),
+            true if op.remove => Ok(()),
+            true => check_amount(&entity, op.key, op.value),
+        };
         checked.map_err(|why| (wire::ErrorCode::InvalidRequest, why))?;
         Ok((op.key.to_owned(), (!op.remove).then_some(op.value)))
     };

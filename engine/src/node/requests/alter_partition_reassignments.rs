@@ -23,15 +23,15 @@ use crate::node::view::View;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
-    if let Err(code) = call.permit().cluster(Operation::Alter) {
-        let (error_code, error_message) = told(Err(errors::of_permit(code)));
-        call.answer(&Response { error_code, error_message, ..Response::default() });
-        return Ok(());
-    }
-    let outcomes = match call.view().shows_cores() {
-        true => move_to_cores(&call, &request).await,
-        false => move_to_brokers(&call, &request).await,
+    let may = call.permit().cluster(Operation::Alter).map_err(errors::of_permit);
+    let outcomes = match may {
+        Err(_) => vec![may.clone(); request.topics.iter().map(|t| t.partitions.len()).sum()],
+        Ok(()) if call.view().shows_cores() => move_to_cores(&call, &request).await,
+        Ok(()) => move_to_brokers(&call, &request).await,
     };
+    let named = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
+    let moved = named.zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    call.did("reassigned partitions", moved.map(|((topic, index), _)| format!("{topic}-{index}")));
     let mut outcomes = outcomes.into_iter();
     let responses = request.topics.iter().map(|topic| TopicResult {
         name: Cow::Borrowed(topic.name),
@@ -45,7 +45,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             })
             .collect(),
     });
+    let (error_code, error_message) = told(may);
     call.answer(&Response {
+        error_code,
+        error_message,
         allow_replication_factor_change: request.allow_replication_factor_change,
         responses: responses.collect(),
         ..Response::default()

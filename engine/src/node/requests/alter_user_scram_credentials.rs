@@ -49,7 +49,7 @@ fn upsertion(new: &Upsertion<'_>) -> Result<Change, Fault> {
         Ok(count) => count,
         Err(_) => return refused("Too few iterations".to_owned()),
     };
-    if new.salt.len() > SALT_BYTES_MAX || new.salted_password.len() != key.hash.len() {
+    if new.salt.len() > SALT_BYTES_MAX || new.salted_password.len() != key.hash.bytes() {
         return refused("a salt or a salted password of another length".to_owned());
     }
     let credential = Credential::of_salted(key.hash, new.salted_password, new.salt.to_vec(), iterations);
@@ -100,7 +100,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     });
     let outcomes = change.await.unwrap_or_else(|error| vec![Err(of_control(&error)); count]);
     let done = names.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-    permit.did("altered passwords", done.map(|(name, _)| *name));
+    call.did("altered passwords", done.map(|(name, _)| *name));
     let results = names.into_iter().zip(outcomes).map(|(user, outcome)| {
         let (error_code, error_message) = told(outcome);
         UserResult { user: Cow::Borrowed(user), error_code, error_message }

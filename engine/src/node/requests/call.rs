@@ -1,5 +1,6 @@
 //! One request, and where its answer goes.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -8,7 +9,7 @@ use wire::{DecodeError, Message, Reader, RequestHeader, ResponseHeader};
 use super::fetch_plan::FetchScratch;
 use super::home::Home;
 use super::permit::Permit;
-use super::throttle::Taken;
+use super::throttle::Throttle;
 use crate::io::Runtime;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::Piece;
@@ -53,7 +54,7 @@ pub struct Session<R: Runtime> {
     /// Where it is in that; `None` on a listener without logins.
     pub(crate) login: Option<Box<Login>>,
     /// How much it may take, and until when it rests.
-    pub(crate) limits: Option<Box<Taken>>,
+    pub(crate) throttle: Throttle,
     /// Memory that its fetches use again and again.
     pub(crate) fetch: FetchScratch<R>,
 }
@@ -85,7 +86,13 @@ impl<'a, R: Runtime> Call<'a, R> {
 
     /// What the client may do.
     pub(crate) fn permit(&self) -> Permit {
-        Permit::of(self.core, self.session)
+        Permit::of(self.core, &self.session.who)
+    }
+
+    /// Tells the audit log that the client has changed what has these names, if there are any.
+    pub(crate) fn did(&self, action: &str, names: impl IntoIterator<Item = impl ToString>) {
+        let names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
+        self.core.audit.changed(self.core.now(), &self.session.who, action, &names);
     }
 
     /// Reads the body.
@@ -93,9 +100,13 @@ impl<'a, R: Runtime> Call<'a, R> {
         Ok(M::decode(self.header.api_version, &mut self.body)?)
     }
 
-    /// Answers.
-    pub(crate) fn answer<'b, M: Message<'b>>(&self, body: &M) {
-        self.answer_at(self.header.api_version, body);
+    /// Answers, and says how long the client has to rest.
+    pub(crate) fn answer<'b, M: Message<'b> + Clone>(&self, body: &M) {
+        let mut body = Cow::Borrowed(body);
+        if let rest_ms @ 1.. = self.session.throttle.rest_ms(self.core) {
+            body.to_mut().throttle(rest_ms);
+        }
+        self.answer_at(self.header.api_version, &*body);
     }
 
     /// Answers in another version than asked.

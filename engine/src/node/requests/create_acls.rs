@@ -39,7 +39,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             outcomes.iter_mut().filter(|outcome| outcome.is_ok()).for_each(|one| *one = Err(fault.clone()));
         }
     }
-    permit.did("created ACLs for", outcomes.iter().flatten().map(|acl| acl.name.as_str()));
+    call.did("created ACLs", outcomes.iter().flatten());
     let result = |outcome: Result<Acl, Fault>| {
         let (error_code, error_message) = told(outcome.map(|_| ()));
         CreationResult { error_code, error_message }

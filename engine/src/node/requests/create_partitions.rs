@@ -26,9 +26,20 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         .collect();
     let allowed = request.topics.iter().zip(&refused).filter(|(_, refused)| refused.is_none());
     let wanted: Vec<GrowTopic> = allowed.map(|(topic, _)| wanted(topic)).collect();
+    let catalog = call.core.catalog();
+    let added = |grown: &GrowTopic| {
+        usize::try_from(grown.partitions)
+            .ok()?
+            .checked_sub(catalog.topic(&grown.name)?.topic.partitions.len())
+    };
+    let partitions = if request.validate_only { 0 } else { wanted.iter().filter_map(added).sum() };
     let outcomes: Vec<Result<(), Fault>> = if wanted.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
         vec![Err((ErrorCode::PolicyViolation, message)); wanted.len()]
+    } else if let Err(fault) =
+        call.session.throttle.mutate(call.core, partitions, call.header.api_version >= 3)
+    {
+        vec![Err(fault); wanted.len()]
     } else {
         let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, wanted.len());
         let change = call.core.change(move |catalog| {
@@ -52,7 +63,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.topics.iter().zip(outcomes).map(|(topic, outcome)| result(topic, outcome)).collect();
     if !request.validate_only {
         let grown = results.iter().filter(|result| !result.error_code.is_err());
-        permit.did("added partitions", grown.map(|result| &*result.name));
+        call.did("added partitions", grown.map(|result| &*result.name));
     }
     call.answer(&Response { results, ..Response::default() });
     Ok(())

@@ -8,7 +8,7 @@ use wire::ErrorCode;
 use wire::create_topics::{Request, Response, Topic, TopicConfigResult, TopicResult};
 
 use super::call::{Call, Refused};
-use super::{errors, throttle};
+use super::errors;
 use crate::base::NodeId;
 use crate::config::topic;
 use crate::controller::{Context, CreateTopic, CreatedTopic, Refused as ItemRefused, create_topics};
@@ -37,13 +37,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let fails = |code: ErrorCode, message: &str| -> Vec<TopicResult<'static>> {
         names.iter().map(|name| failed(name.clone(), code, message.to_owned())).collect()
     };
-    let mut throttle_time_ms = 0;
+    let by_default = call.core.catalog().broker().num_partitions as usize;
+    let size = |topic: &CreateTopic| {
+        usize::try_from(topic.partitions).unwrap_or(by_default).max(topic.assignments.len())
+    };
+    let partitions = if request.validate_only { 0 } else { wanted.iter().map(size).sum() };
     let mut topics = if wanted.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
         fails(ErrorCode::PolicyViolation, &message)
-    } else if let Err(rest) = throttle::mutate(call.core, call.session, wanted.len()) {
-        throttle_time_ms = rest;
-        fails(ErrorCode::ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
+    } else if let Err((code, message)) =
+        call.session.throttle.mutate(call.core, partitions, call.header.api_version >= 6)
+    {
+        fails(code, &message)
     } else {
         match create(call.core, wanted, request.validate_only).await {
             Err(error) => {
@@ -70,10 +75,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     if !request.validate_only {
         let made = topics.iter().filter(|topic| !topic.error_code.is_err());
-        permit.did("created topics", made.map(|topic| &*topic.name));
+        call.did("created topics", made.map(|topic| &*topic.name));
     }
     topics.extend(refused);
-    call.answer(&Response { topics, throttle_time_ms, ..Response::default() });
+    call.answer(&Response { topics, ..Response::default() });
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! DeleteAcls (31): entries that fit are forgotten.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use wire::ErrorCode;
 use wire::delete_acls::{FilterResult, MatchingAcl, Request, Response};
@@ -12,6 +13,12 @@ use super::errors::{Fault, of_control, of_permit};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+
+/// Entries that one request deletes at most, as in Kafka.
+const DELETED_MAX: usize = 10_000;
+
+/// Filters times entries that one request may hold core 0 up for.
+const LOOKS_MAX: usize = 20_000_000;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -37,19 +44,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let asked = filters.clone();
     let change = call.core.change(move |catalog| {
         let known = catalog.image().acls();
+        let (mut looks, mut matches) = (0, 0);
         let found = |filter: &Result<Filter, Fault>| -> Result<Vec<Acl>, Fault> {
             let filter = filter.as_ref().map_err(Clone::clone)?;
-            Ok(known.iter().filter(|acl| filter.fits(acl)).cloned().collect())
+            let too_much = || (ErrorCode::InvalidRequest, format!("one request deletes at most {DELETED_MAX} ACLs, by few filters: send this one alone, or a narrower one"));
+            looks += known.len();
+            if looks > LOOKS_MAX {
+                return Err(too_much());
+            }
+            let found: Vec<&Acl> = known.iter().filter(|acl| filter.fits(acl)).collect();
+            matches += found.len();
+            if matches > DELETED_MAX { Err(too_much()) } else { Ok(found.into_iter().cloned().collect()) }
         };
         let found: Vec<Result<Vec<Acl>, Fault>> = asked.iter().map(found).collect();
-        let gone = known.iter().filter(|acl| found.iter().flatten().flatten().any(|one| one == *acl));
-        (gone.map(|acl| MetadataRecord::AclRemoved { acl: acl.clone() }).collect(), found)
+        let gone: BTreeSet<Acl> = found.iter().flatten().flatten().cloned().collect();
+        (gone.into_iter().map(|acl| MetadataRecord::AclRemoved { acl }).collect(), found)
     });
     let outcomes = match filters.iter().any(Result::is_ok) {
         true => change.await.unwrap_or_else(|error| vec![Err(of_control(&error)); filters.len()]),
         false => filters.into_iter().map(|refused| refused.map(|_| Vec::new())).collect(),
     };
-    permit.did("deleted ACLs for", outcomes.iter().flatten().flatten().map(|acl| acl.name.as_str()));
+    call.did("deleted ACLs", outcomes.iter().flatten().flatten());
     let filter_results = outcomes.into_iter().map(result).collect();
     call.answer(&Response { filter_results, ..Response::default() });
     Ok(())

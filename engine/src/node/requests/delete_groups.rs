@@ -33,7 +33,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         results.push(GroupResult { group_id: Cow::Borrowed(name), error_code, error_message: None });
     }
     let gone = results.iter().filter(|result| !result.error_code.is_err());
-    permit.did("deleted groups", gone.map(|result| &*result.group_id));
+    call.did("deleted groups", gone.map(|result| &*result.group_id));
     call.answer(&Response { results, ..Response::default() });
     Ok(())
 }

@@ -73,7 +73,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     topics.retain(|topic| !topic.partitions.is_empty());
     let cut = topics.iter().filter(|topic| topic.partitions.iter().any(|p| !p.error_code.is_err()));
-    permit.did("deleted records", cut.map(|topic| &*topic.name));
+    call.did("deleted records", cut.map(|topic| &*topic.name));
     call.answer(&Response { topics, ..Response::default() });
     Ok(())
 }

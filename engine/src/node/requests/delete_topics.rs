@@ -7,8 +7,8 @@ use wire::ErrorCode;
 use wire::delete_topics::{Request, Response, TopicResult};
 
 use super::call::{Call, Refused};
+use super::errors;
 use super::permit::Permit;
-use super::{errors, throttle};
 use crate::base::TopicId;
 use crate::controller::{Context, DeleteTopic, delete_topics, part_repeated};
 use crate::io::Runtime;
@@ -55,10 +55,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         failed(topic, ErrorCode::InvalidRequest, "the topic is named twice in this request".to_owned())
     };
     responses.extend(repeated.iter().map(twice));
-    if let Err(throttle_time_ms) = throttle::mutate(call.core, call.session, wanted.len()) {
-        let message = || "The throttling quota has been exceeded.".to_owned();
-        responses.extend(wanted.iter().map(|a| failed(a, ErrorCode::ThrottlingQuotaExceeded, message())));
-        call.answer(&Response { responses, throttle_time_ms, ..Response::default() });
+    let found = wanted.iter().filter_map(|asked| match asked {
+        DeleteTopic::Name(name) => catalog.topic(name),
+        DeleteTopic::Id(id) => catalog.topic_by_id(*id),
+    });
+    let partitions = found.map(|entry| entry.topic.partitions.len()).sum();
+    if let Err((code, message)) = call.session.throttle.mutate(call.core, partitions, version >= 5) {
+        responses.extend(wanted.iter().map(|asked| failed(asked, code, message.clone())));
+        call.answer(&Response { responses, ..Response::default() });
         return Ok(());
     }
     // Several changes if they are many: what else the cores do goes on in between.
@@ -66,7 +70,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         responses.extend(delete(call.core, part).await);
     }
     let gone = responses.iter().filter(|result| !result.error_code.is_err());
-    permit.did("deleted topics", gone.filter_map(|result| result.name.as_deref()));
+    call.did("deleted topics", gone.filter_map(|result| result.name.as_deref()));
     call.answer(&Response { responses, ..Response::default() });
     Ok(())
 }
@@ -81,7 +85,13 @@ fn refusal(catalog: &Catalog, permit: &Permit, asked: &DeleteTopic) -> Option<To
         DeleteTopic::Id(id) => &catalog.topic_by_id(*id)?.topic.name,
     };
     let (code, message) = errors::of_permit(permit.topic(Operation::Delete, name).err()?);
-    Some(failed(asked, code, message))
+    if !permit.sees(Operation::Describe, ResourceType::Topic, name) {
+        return Some(failed(asked, code, message));
+    }
+    Some(match catalog.topic(name) {
+        Some(_) => TopicResult { name: Some(name.to_owned().into()), ..failed(asked, code, message) },
+        None => failed(asked, ErrorCode::UnknownTopicOrPartition, "the topic does not exist".to_owned()),
+    })
 }
 
 /// Deletes topics in one change.

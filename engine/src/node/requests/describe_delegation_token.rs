@@ -1,13 +1,61 @@
-//! DescribeDelegationToken (41): tokens stand for users who have proved who they are, and here nobody does.
+//! DescribeDelegationToken (41): the tokens that a client has a part in or may see, with their secrets (KIP-48, KIP-373).
 
-use wire::ErrorCode;
-use wire::describe_delegation_token::{Request, Response};
+use std::collections::BTreeSet;
 
-use super::call::{Call, Refused};
+use wire::describe_delegation_token::{Renewer, Request, Response, Token};
+
+use super::call::{Call, Pace, Refused};
+use super::delegation::{admit, parts};
 use crate::io::Runtime;
+use crate::metadata::{DelegationToken, Operation, ResourceType};
+use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::security::live_hmac;
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
-    let _: Request<'_> = call.decode()?;
-    call.answer(&Response { error_code: ErrorCode::DelegationTokenRequestNotAllowed, ..Response::default() });
+pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+    let request: Request<'_> = call.decode()?;
+    Refused::above(ITEMS_PER_REQUEST_MAX, request.owners.as_ref().map_or(0, Vec::len))?;
+    let settings = match admit(&call) {
+        Ok(settings) => settings,
+        Err(error_code) => {
+            call.answer(&Response { error_code, ..Response::default() });
+            return Ok(());
+        }
+    };
+    let asked: Option<BTreeSet<String>> = request
+        .owners
+        .map(|all| all.iter().map(|o| format!("{}:{}", o.principal_type, o.principal_name)).collect());
+    let (catalog, permit, now_ms) = (call.core.catalog(), call.permit(), call.core.now().wall.0);
+    let (mut tokens, mut pace) = (Vec::new(), Pace::begin(call.core));
+    for token in catalog.image().tokens().values() {
+        let principals = || token.renewers.iter().chain([&token.owner, &token.requester]);
+        let is_asked =
+            asked.as_ref().is_none_or(|asked| principals().any(|principal| asked.contains(principal)));
+        let may = principals().any(|principal| **principal == *call.session.who.principal)
+            || permit.sees(Operation::Describe, ResourceType::DelegationToken, &token.id)
+            || permit.sees(Operation::DescribeTokens, ResourceType::User, &token.owner);
+        if is_asked && may {
+            tokens.extend(live_hmac(token, settings, now_ms).map(|hmac| told(token, hmac)));
+        }
+        pace.step().await;
+    }
+    call.answer(&Response { tokens, ..Response::default() });
     Ok(())
+}
+
+fn told(token: &DelegationToken, hmac: Vec<u8>) -> Token<'_> {
+    let (principal_type, principal_name) = parts(&token.owner);
+    let (token_requester_principal_type, token_requester_principal_name) = parts(&token.requester);
+    let renewer = |(principal_type, principal_name)| Renewer { principal_type, principal_name };
+    Token {
+        principal_type,
+        principal_name,
+        token_requester_principal_type,
+        token_requester_principal_name,
+        issue_timestamp: token.issued_ms,
+        expiry_timestamp: token.expires_ms,
+        max_timestamp: token.expires_ms_max,
+        token_id: token.id.as_str().into(),
+        hmac: hmac.into(),
+        renewers: token.renewers.iter().map(|principal| renewer(parts(principal))).collect(),
+    }
 }

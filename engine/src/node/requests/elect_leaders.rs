@@ -25,7 +25,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
-        call.answer(&Response { error_code: code, ..Response::default() });
+        // Version 0 has no code for the whole.
+        let refused = |&partition_id| PartitionResult { partition_id, error_code: code, error_message: None };
+        let results = request.topic_partitions.iter().flatten().map(|asked| TopicResult {
+            topic: Cow::Borrowed(asked.topic),
+            partition_result: asked.partitions.iter().map(refused).collect(),
+        });
+        call.answer(&Response {
+            error_code: code,
+            replica_election_results: results.collect(),
+            ..Response::default()
+        });
         return Ok(());
     }
     let catalog = call.core.catalog();
@@ -61,6 +71,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         Err(error) => vec![Err(errors::of_control(&error)); count],
     };
+    let elected = topics.iter().flat_map(each).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    call.did("elected leaders", elected.map(|((topic, index), _)| format!("{topic}-{index}")));
     let mut outcomes = outcomes.into_iter();
     let results = topics.iter().map(|(topic, indexes)| {
         let told = indexes.iter().zip(&mut outcomes).map(|(index, outcome)| {

@@ -25,6 +25,7 @@ use crate::node::limits::WATCHED_MAX;
 use crate::node::measure::stages::Stage;
 use crate::node::reads::collect::Manner;
 use crate::node::reads::want::Gave;
+use crate::security::Quota;
 use crate::shard::{FetchError, Isolation};
 
 /// The longest a fetch waits, whatever it asks for.
@@ -63,7 +64,7 @@ pub(crate) enum Now<'a, R: Runtime> {
 pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a, R>, Refused> {
     let core = call.core;
     let at = core.monotonic();
-    let request: Request<'a> = call.decode()?;
+    let mut request: Request<'a> = call.decode()?;
     let arrived = call.out.arrived();
     let count = || {
         core.counters.fetch_requests.add(1);
@@ -73,6 +74,15 @@ pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a
         return Err(Refused::Replica);
     }
     let mut scratch = std::mem::take(&mut call.session.fetch);
+    if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
+        // A second's worth at most, so that rests stay far below the time-outs of clients.
+        request.max_bytes = request.max_bytes.min(rate as i32);
+        if call.session.throttle.withholds_records(core) {
+            count();
+            fetch_answer::give_nothing(call, scratch, wire::ErrorCode::None);
+            return Ok(Now::Answered);
+        }
+    }
     let permit = call.permit();
     let reader = Reader::of(core, call.session.listener, call.version(), &request, &permit);
     let footing = match fetch_session::begin(core, at, call.version(), reader, &request, &mut scratch.wants) {

@@ -11,7 +11,7 @@ use wire::{ApiKey, ErrorCode, LeaderIdAndEpoch, NodeEndpoint, Records, ResponseH
 use super::call::Call;
 use super::fetch_footing::Footing;
 use super::fetch_plan::{FetchScratch, Want};
-use super::{errors, fetch_session, throttle};
+use super::{errors, fetch_session};
 use crate::base::Instant;
 use crate::fetch::{Session, SessionError, TopicRef};
 use crate::io::Runtime;
@@ -55,7 +55,8 @@ pub(crate) fn give<R: Runtime>(
     let frame = writer.begin_frame();
     ResponseHeader { correlation_id: call.header.correlation_id }.encode(ApiKey::Fetch, version, &mut writer);
     let bytes: usize = wants.iter().map(|want| want.bytes).sum();
-    let throttle_time_ms = throttle::take(core, call.session, Quota::Fetch, bytes as f64);
+    call.session.throttle.take(core, Quota::Fetch, bytes as f64);
+    let throttle_time_ms = call.session.throttle.rest_ms(core);
     let start = ResponseStart { session_id, throttle_time_ms, ..ResponseStart::default() };
     match footing {
         Footing::GoesOn { id, epoch } => {
@@ -69,7 +70,7 @@ pub(crate) fn give<R: Runtime>(
     let reply = if writer.splices().is_empty() {
         Reply::new(writer)
     } else {
-        core.counters.fetch_bytes.add(wants.iter().map(|w| w.bytes as u64).sum());
+        core.counters.fetch_bytes.add(bytes as u64);
         // Splices were written in the order of the partitions that have records.
         let mut filled = wants.iter().filter(|w| w.bytes > 0);
         Reply::with_records(call.out.buffers(), writer, held, |_| {
@@ -121,11 +122,24 @@ fn leaders<R: Runtime>(call: &Call<'_, R>, version: i16, wants: &[Want]) -> Vec<
 
 /// Answers a request that does not fit its session.
 pub(crate) fn refuse<R: Runtime>(call: &mut Call<'_, R>, scratch: FetchScratch<R>, error: &SessionError) {
+    give_nothing(call, scratch, errors::of_session(error));
+}
+
+/// Answers without partitions, and without a session.
+pub(crate) fn give_nothing<R: Runtime>(
+    call: &mut Call<'_, R>,
+    scratch: FetchScratch<R>,
+    error_code: wire::ErrorCode,
+) {
     let (version, arrived, since) = (call.version(), call.out.arrived(), call.core.monotonic());
     let mut writer: Writer = call.out.buffers().writer();
     let frame = writer.begin_frame();
     ResponseHeader { correlation_id: call.header.correlation_id }.encode(ApiKey::Fetch, version, &mut writer);
-    let start = ResponseStart { error_code: errors::of_session(error), ..ResponseStart::default() };
+    let start = ResponseStart {
+        error_code,
+        throttle_time_ms: call.session.throttle.rest_ms(call.core),
+        ..ResponseStart::default()
+    };
     ResponseWriter::new(version, &start, 0, &mut writer).finish(&ResponseEnd::default());
     writer.end_frame(frame);
     let timed = Timed { last: Stage::FetchSend, total: Stage::FetchTotal, arrived, since };

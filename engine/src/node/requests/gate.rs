@@ -7,15 +7,12 @@ use super::call::{Refused, Session};
 use crate::base::Instant;
 use crate::io::Runtime;
 
-/// The largest request of a client that has not logged in, in bytes: tokens are the longest.
-pub(crate) const STRANGERS_BYTES_MAX: usize = 64 * 1024;
-
 /// Whether a request may be looked at.
 pub(crate) fn pass<R: Runtime>(session: &Session<R>, key: ApiKey, now: Instant) -> Result<(), Refused> {
     let Some(login) = &session.login else { return Ok(()) };
     let is_over = session.who.until.is_some_and(|until| until <= now);
     let may = match key {
-        ApiKey::SaslAuthenticate => true,
+        ApiKey::SaslAuthenticate => login.is_under_way() || login.mechanism().is_some(),
         ApiKey::SaslHandshake => !login.is_under_way(),
         ApiKey::ApiVersions => !login.is_under_way() && !is_over,
         _ => login.mechanism().is_some() && !login.is_under_way() && !is_over,

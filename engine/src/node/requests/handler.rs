@@ -1,6 +1,8 @@
 //! Which request goes to which file.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use wire::{ApiKey, DecodeError, Reader, RequestHeader};
 
@@ -10,16 +12,16 @@ use super::home::Home;
 use super::{
     add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials, api_versions,
-    consumer_group_describe, consumer_group_heartbeat, create_acls, create_partitions, create_topics,
-    delete_acls, delete_groups, delete_records, delete_topics, describe_acls, describe_client_quotas,
-    describe_cluster, describe_configs, describe_delegation_token, describe_groups, describe_log_dirs,
-    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
-    describe_user_scram_credentials, elect_leaders, end_txn, fetch, find_coordinator, gate, heartbeat,
-    incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
-    list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, produce_refused, remove_raft_voter, sasl_authenticate,
-    sasl_handshake, sync_group, throttle, txn_offset_commit, unregister_broker, update_features,
-    write_txn_markers,
+    consumer_group_describe, consumer_group_heartbeat, create_acls, create_delegation_token,
+    create_partitions, create_topics, delete_acls, delete_groups, delete_records, delete_topics,
+    describe_acls, describe_client_quotas, describe_cluster, describe_configs, describe_delegation_token,
+    describe_groups, describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_transactions, describe_user_scram_credentials, elect_leaders, end_txn, expire_delegation_token,
+    fetch, find_coordinator, gate, heartbeat, incremental_alter_configs, init_producer_id, join_group,
+    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
+    list_transactions, metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
+    produce, produce_refused, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake,
+    sync_group, throttle, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 use crate::base::CoreId;
 use crate::io::Runtime;
@@ -32,9 +34,6 @@ use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::mail::Mail;
 use crate::node::measure::counters::Reason;
 use crate::security::{Login, Quota, Who};
-
-/// The shortest request: API key, version, correlation id.
-const REQUEST_BYTES_MIN: usize = 8;
 
 /// Serves the connections of one core.
 pub struct Handler<R: Runtime> {
@@ -76,8 +75,14 @@ impl<R: Runtime> Handler<R> {
         if session.login.is_some() {
             gate::pass(session, header.api_key, core.monotonic())?;
         }
-        if !core.catalog().image().quotas().is_empty() {
-            Box::pin(throttle::begin(core, session, header.client_id.as_deref().unwrap_or_default())).await;
+        // Until it has logged in nobody knows whose limits count.
+        if session.throttle.is_needed(core) && !self.is_stranger(session) {
+            Box::pin(session.throttle.begin(
+                core,
+                session.who.name(),
+                header.client_id.as_deref().unwrap_or_default(),
+            ))
+            .await;
         }
         if header.api_key == ApiKey::Produce {
             produce::serve(core, &header, body, out, session).await?;
@@ -132,7 +137,10 @@ impl<R: Runtime> Handler<R> {
                 ApiKey::AlterReplicaLogDirs => alter_replica_log_dirs::serve(call),
                 ApiKey::DescribeLogDirs => describe_log_dirs::serve(call).await,
                 ApiKey::CreatePartitions => create_partitions::serve(call).await,
-                ApiKey::DescribeDelegationToken => describe_delegation_token::serve(call),
+                ApiKey::CreateDelegationToken => create_delegation_token::serve(call).await,
+                ApiKey::RenewDelegationToken => renew_delegation_token::serve(call).await,
+                ApiKey::ExpireDelegationToken => expire_delegation_token::serve(call).await,
+                ApiKey::DescribeDelegationToken => describe_delegation_token::serve(call).await,
                 ApiKey::DeleteGroups => delete_groups::serve(call).await,
                 ApiKey::ElectLeaders => elect_leaders::serve(call).await,
                 ApiKey::IncrementalAlterConfigs => incremental_alter_configs::serve(call).await,
@@ -165,6 +173,16 @@ impl<R: Runtime> Handler<R> {
 impl<R: Runtime> Service<R> for Handler<R> {
     type Session = Session<R>;
 
+    fn admit(&self, peer: SocketAddr) -> Option<Duration> {
+        let (catalog, meters) = (self.core.catalog(), &self.core.node.clients.meters);
+        meters.connect(
+            catalog.image().quotas(),
+            catalog.broker().connection_rate_max,
+            peer.ip(),
+            self.core.monotonic(),
+        )
+    }
+
     fn open(&self, client: Client) -> Session<R> {
         let Client { peer, listener, moved, known } = client;
         let node = &self.core.node;
@@ -178,7 +196,7 @@ impl<R: Runtime> Service<R> for Handler<R> {
             home: Home::new(node.slots.take(self.core.id), moved),
             who: Rc::new(known.map_or_else(|| Who::anonymous(peer.ip()), |known| known.who)),
             login: logs_in.then(|| Box::new(login.unwrap_or_default())),
-            limits: None,
+            throttle: throttle::Throttle::default(),
             fetch: FetchScratch::default(),
         }
     }
@@ -189,12 +207,8 @@ impl<R: Runtime> Service<R> for Handler<R> {
         is_known.then(|| Known { who: (*session.who).clone(), mechanism })
     }
 
-    fn frame_bytes(&self, session: &Session<R>) -> (usize, usize) {
-        match &session.login {
-            Some(login) if login.is_raw() => (1, gate::STRANGERS_BYTES_MAX),
-            Some(login) if login.mechanism().is_none() => (REQUEST_BYTES_MIN, gate::STRANGERS_BYTES_MAX),
-            _ => (REQUEST_BYTES_MIN, usize::MAX),
-        }
+    fn is_stranger(&self, session: &Session<R>) -> bool {
+        session.login.as_ref().is_some_and(|login| login.mechanism().is_none())
     }
 
     fn refusal(&self, start: &[u8], len: usize, out: &Outbox<Piece<R>>) -> Option<Reply<Piece<R>>> {
@@ -207,13 +221,13 @@ impl<R: Runtime> Service<R> for Handler<R> {
         frame: &[u8],
         out: &Rc<Outbox<Piece<R>>>,
     ) -> Result<Handled, Reason> {
-        let served = match throttle::is_timed(session) {
+        let served = match session.throttle.rate(Quota::Requests).is_some() {
             false => self.serve(session, frame, out).await,
             // Boxed, as it is rare: its state would make every connection larger.
             true => {
                 let work = self.serve(session, frame, out);
                 let (served, busy) = Box::pin(throttle::timed(&self.core, work)).await;
-                throttle::take(&self.core, session, Quota::Requests, busy.as_secs_f64() * 100.0);
+                session.throttle.charge(&self.core, Quota::Requests, busy.as_secs_f64() * 100.0);
                 served
             }
         };
@@ -222,7 +236,14 @@ impl<R: Runtime> Service<R> for Handler<R> {
             Err(refused) => refused,
         };
         let reason = refused.reason();
-        if reason != Reason::SilentError {
+        if refused == Refused::Stranger {
+            self.core.audit.refused(
+                self.core.now(),
+                &session.who,
+                "refused",
+                "a request without a login, or after its end",
+            );
+        } else if !matches!(reason, Reason::SilentError | Reason::Login) {
             self.core.counters.requests_bad.add(1);
             let word = |at: usize| frame.get(at..at + 2).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));
             if self.core.told.may(self.core.monotonic()) {

@@ -31,7 +31,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.resources.iter().zip(outcomes).map(|(resource, outcome)| result(resource, outcome)).collect();
     if !request.validate_only {
         let altered = responses.iter().filter(|result| !result.error_code.is_err());
-        permit.did("altered settings", altered.map(|result| &*result.resource_name));
+        call.did("altered settings", altered.map(|result| &*result.resource_name));
     }
     call.answer(&Response { responses, ..Response::default() });
     Ok(())

@@ -1,4 +1,4 @@
-//! The topics of coordinators, which are created when somebody first looks for one.
+//! The topics that the broker writes itself, created on first need.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use crate::node::control::ControlError;
 use crate::node::core::Core;
 
 /// Creates an internal topic unless it exists, as Kafka does when a coordinator is first looked for.
-/// It is compacted, so that nothing is deleted by age or size. A new cluster waits for the brokers that its settings name, so that
+/// A coordinator's is compacted, so that nothing is deleted by age or size. A new cluster waits for the brokers that its settings name, so that
 /// nothing is coordinated on one of them alone.
 pub(crate) async fn create_unless_there<R: Runtime>(core: &Rc<Core<R>>, name: &str) -> Result<(), ErrorCode> {
     if core.catalog().topic(name).is_some() {
@@ -58,9 +58,16 @@ fn wanted(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
             let settings = transactions;
             (settings.state_partitions, settings.state_replication, settings.state_segment_bytes)
         }
-        _ => {
-            debug_assert_eq!(name, OFFSETS_TOPIC);
+        OFFSETS_TOPIC => {
             (groups.offsets_partitions, groups.offsets_replication, groups.offsets_segment_bytes)
+        }
+        // The audit log's, whose records have no keys.
+        _ => {
+            let configs = vec![config("cleanup.policy", "delete".to_owned())];
+            return (
+                groups.offsets_replication,
+                CreateTopic { partitions: 1, configs, ..CreateTopic::with_defaults(name) },
+            );
         }
     };
     configs.push(config("segment.bytes", segment_bytes.to_string()));

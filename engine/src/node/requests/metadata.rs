@@ -131,8 +131,13 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, a
     if missing.is_empty() {
         return;
     }
+    let names: Vec<String> = missing.iter().map(|topic| topic.name.clone()).collect();
     match create(core, missing, false).await {
         Ok(replies) => {
+            call.did(
+                "created topics",
+                names.iter().zip(&replies).filter(|(_, reply)| reply.is_ok()).map(|(name, _)| name),
+            );
             for refused in replies.into_iter().filter_map(Result::err) {
                 tracing::debug!(%refused, "a topic was not created on first use");
             }
@@ -190,12 +195,9 @@ impl Desk<'_> {
                 self.operations(name.unwrap_or_default())
             }),
             // Neither the name of an id nor the id of a name is told.
-            (Some(error_code), Asked::Name(name)) => Topic {
-                error_code,
-                name: Some(Cow::Owned(name.to_owned())),
-                topic_authorized_operations: self.operations(name),
-                ..Topic::default()
-            },
+            (Some(error_code), Asked::Name(name)) => {
+                Topic { error_code, name: Some(Cow::Owned(name.to_owned())), ..Topic::default() }
+            }
             (Some(error_code), Asked::Id(id)) => {
                 Topic { error_code, name: None, topic_id: id.0, ..Topic::default() }
             }

@@ -9,13 +9,13 @@
 //! | `fetch`, `fetch_plan`, `fetch_session`, `fetch_footing`, `fetch_reader`, `fetch_answer` | the hot path out: whether it waits, what it reads, from which replica, what it is told |
 //! | `errors` | the engine's refusals as Kafka's codes |
 //! | `group`, `transaction` | what the group APIs share, and those of transactions |
-//! | `internal_topics` | the topics of coordinators, created on first need |
+//! | `internal_topics` | the topics that the broker writes itself, created on first need |
 //! | `home` | the core that a reader belongs to |
 //! | `named` | the partitions that a request names |
 //! | `operations` | what there is to do with a topic, a group, the cluster |
 //! | `gate`, `permit`, `throttle` | who is heard at all; what a client may do; how long it rests that took too much |
 //! | `raft_voters` | what the APIs share that have others vote on the metadata |
-//! | `acl`, `quota_entity` | what the APIs of ACLs share, and those of quotas |
+//! | `acl`, `quota_entity`, `delegation` | what the APIs of ACLs share, those of quotas, and those of delegation tokens |
 //! | `config_resource` | what the config APIs share |
 //! | the rest | one file per API |
 //!
@@ -38,8 +38,10 @@ pub(crate) mod config_resource;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod create_acls;
+pub(crate) mod create_delegation_token;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
+mod delegation;
 pub(crate) mod delete_acls;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
@@ -59,6 +61,7 @@ pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
 pub(crate) mod errors;
+pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
 pub(crate) mod fetch_answer;
 pub(crate) mod fetch_footing;
@@ -97,6 +100,7 @@ pub(crate) mod produce_told;
 mod quota_entity;
 mod raft_voters;
 pub(crate) mod remove_raft_voter;
+pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod served;

@@ -10,14 +10,16 @@ use super::group;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Answer, Ask};
 use crate::io::Runtime;
-use crate::metadata::Operation;
+use crate::metadata::{Operation, ResourceType};
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    let permit = call.permit();
     let partitions: Vec<(String, i32)> = request
         .topics
         .iter()
+        .filter(|topic| permit.topic(Operation::Read, topic.name).is_ok())
         .flat_map(|t| {
             // No topic has a longer name: nothing was ever committed under it.
             let name = Some(t.name).filter(|n| n.len() <= TOPIC_NAME_BYTES_MAX).unwrap_or_default();
@@ -25,11 +27,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         })
         .collect();
     let ask = Ask::DeleteOffsets { group: request.group_id.to_owned(), partitions };
-    let permit = call.permit();
-    let hidden = request.topics.iter().map(|topic| permit.topic(Operation::Read, topic.name));
-    let may =
-        permit.group(Operation::Delete, request.group_id).and_then(|()| hidden.collect::<Result<(), _>>());
-    let answered = match may {
+    let answered = match permit.group(Operation::Delete, request.group_id) {
         Ok(()) => group::ask(call.core, request.group_id, ask).await,
         Err(code) => Err(code),
     };
@@ -41,6 +39,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let response = match results {
         Err(error_code) => Response { error_code, ..Response::default() },
         Ok(results) => {
+            call.did(
+                "deleted offsets of a group",
+                results.iter().any(Result::is_ok).then_some(request.group_id),
+            );
             let mut codes = results.into_iter().map(group::code);
             let topics = request.topics.iter().map(|t| TopicResult {
                 name: Cow::Borrowed(t.name),
@@ -49,7 +51,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                     .iter()
                     .map(|p| PartitionResult {
                         partition_index: p.partition_index,
-                        error_code: codes.next().unwrap_or(ErrorCode::UnknownServerError),
+                        error_code: match permit.sees(Operation::Read, ResourceType::Topic, t.name) {
+                            true => codes.next().unwrap_or(ErrorCode::UnknownServerError),
+                            false => ErrorCode::TopicAuthorizationFailed,
+                        },
                     })
                     .collect(),
             });

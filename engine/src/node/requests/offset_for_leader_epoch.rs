@@ -12,7 +12,7 @@ use super::fetch_plan::check_epoch;
 use super::{errors, named};
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::io::Runtime;
-use crate::metadata::Operation;
+use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::core::Core;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -23,12 +23,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     let core = call.core.clone();
     let (catalog, permit) = (core.catalog(), call.permit());
+    let is_broker = permit.sees(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     let mut results = Vec::new();
     // What is asked of each core, with the place of its answer.
     let mut asked: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
     let mut pace = Pace::begin(call.core);
     for topic in &request.topics {
-        let refused = permit.topic(Operation::Describe, topic.topic).err();
+        let refused = if is_broker { None } else { permit.topic(Operation::Describe, topic.topic).err() };
         for want in &topic.partitions {
             pace.step().await;
             let may = refused.map_or(Ok(()), Err);

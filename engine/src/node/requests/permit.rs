@@ -6,70 +6,58 @@ use std::rc::Rc;
 
 use wire::ErrorCode;
 
-use super::call::Session;
-use crate::base::Instant;
+use crate::base::Now;
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::core::Core;
-use crate::node::turns::seldom::Seldom;
-use crate::security::{Authorizer, Who};
+use crate::node::measure::counters::Counters;
+use crate::security::{Audit, Authorizer, Who};
 
 /// What one client may do.
 #[derive(Clone)]
 pub(crate) struct Permit {
     /// `None`: everything.
     rules: Option<Rules>,
-    who: Rc<Who>,
 }
 
 #[derive(Clone)]
 struct Rules {
     authorizer: Rc<Authorizer>,
-    refusals: Rc<Seldom>,
-    now: Instant,
+    who: Rc<Who>,
+    audit: Rc<Audit>,
+    counters: Rc<Counters>,
+    now: Now,
 }
 
 impl Permit {
-    pub(crate) fn of<R: Runtime>(core: &Core<R>, session: &Session<R>) -> Permit {
+    pub(crate) fn of<R: Runtime>(core: &Core<R>, who: &Rc<Who>) -> Permit {
         let rules = core.catalog().authorizer().map(|authorizer| Rules {
             authorizer: authorizer.clone(),
-            refusals: core.refusals.clone(),
-            now: core.monotonic(),
+            who: who.clone(),
+            audit: core.audit.clone(),
+            counters: core.counters.clone(),
+            now: core.runtime.now(),
         });
-        Permit { rules, who: session.who.clone() }
+        Permit { rules }
     }
 
-    /// Writes down who changed what, for whoever asks later.
-    pub(crate) fn did<'a>(&self, what: &'static str, names: impl Iterator<Item = &'a str>) {
-        const TOLD_MAX: usize = 10;
-        let mut names: Vec<&str> = names.take(TOLD_MAX + 1).collect();
-        if names.is_empty() {
-            return;
-        }
-        if names.len() > TOLD_MAX {
-            names[TOLD_MAX] = "…";
-        }
-        let Who { principal, address, .. } = &*self.who;
-        tracing::info!(target: "audit", %principal, %address, names = names.join(", "), "{what}");
-    }
-
-    /// Whether anything is forbidden to anybody.
+    /// Whether everybody may do everything.
     pub(crate) fn is_free(&self) -> bool {
         self.rules.is_none()
     }
 
     /// Whether it may, without a word about it: for lists that leave out what it may not see.
     pub(crate) fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        self.rules.as_ref().is_none_or(|rules| rules.authorizer.allows(&self.who, operation, resource, name))
+        self.rules.as_ref().is_none_or(|rules| rules.authorizer.allows(&rules.who, operation, resource, name))
     }
 
     fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         if self.sees(operation, resource, name) {
             return true;
         }
-        if self.rules.as_ref().is_some_and(|rules| rules.refusals.may(rules.now)) {
-            let Who { principal, address, .. } = &*self.who;
-            tracing::info!(target: "audit", %principal, %address, ?operation, ?resource, name, "refused");
+        if let Some(Rules { who, audit, counters, now, .. }) = &self.rules {
+            counters.authorizations_refused.add(1);
+            audit.refused(*now, who, "refused", &format!("{operation:?} on {resource:?}:{name:.249}"));
         }
         false
     }
@@ -91,6 +79,13 @@ impl Permit {
         Permit::or(allowed, ErrorCode::TransactionalIdAuthorizationFailed)
     }
 
+    pub(crate) fn user(&self, operation: Operation, principal: &str) -> Result<(), ErrorCode> {
+        Permit::or(
+            self.may(operation, ResourceType::User, principal),
+            ErrorCode::DelegationTokenAuthorizationFailed,
+        )
+    }
+
     pub(crate) fn cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
         let allowed = self.may(operation, ResourceType::Cluster, CLUSTER_NAME);
         Permit::or(allowed, ErrorCode::ClusterAuthorizationFailed)
@@ -99,7 +94,7 @@ impl Permit {
     /// Whether it may have a producer id: who may write to any topic may (KIP-679).
     pub(crate) fn idempotent_write(&self) -> Result<(), ErrorCode> {
         let is_writer =
-            |rules: &Rules| rules.authorizer.allows_any(&self.who, Operation::Write, ResourceType::Topic);
+            |rules: &Rules| rules.authorizer.allows_any(&rules.who, Operation::Write, ResourceType::Topic);
         match self.rules.as_ref().is_none_or(is_writer) {
             true => Ok(()),
             false => self.cluster(Operation::IdempotentWrite),

@@ -9,11 +9,11 @@ use wire::produce::{BatchIndexAndErrorMessage, PartitionData, PartitionResponse,
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::call::{Refused, Session};
+use super::errors;
 use super::permit::Permit;
 use super::produce_check::{Checked, check_aside, check_now};
 use super::produce_remote::{Remote, RemotePart};
 use super::produce_told::{timed, told_time};
-use super::{errors, throttle};
 use crate::base::{CoreId, Now, PartitionKey, Present, TopicId, Verification};
 use crate::io::Runtime;
 use crate::metadata::Operation;
@@ -83,7 +83,7 @@ pub(crate) async fn serve<R: Runtime>(
     let version = header.api_version;
     let bytes = body.remaining();
     let request = Request::decode(version, &mut body)?;
-    let permit = Permit::of(core, session);
+    let permit = Permit::of(core, &session.who);
     // Then nothing of it is let in.
     let refused_id =
         request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
@@ -149,7 +149,8 @@ pub(crate) async fn serve<R: Runtime>(
             results.partition(&result);
         }
     }
-    let throttle_time_ms = throttle::take(core, session, Quota::Produce, bytes as f64);
+    session.throttle.take(core, Quota::Produce, bytes as f64);
+    let throttle_time_ms = session.throttle.rest_ms(core);
     results.finish(&wire::produce::ResponseEnd { throttle_time_ms, ..wire::produce::ResponseEnd::default() });
     writer.end_frame(frame);
     core.counters.produce_errors.add(refused);

@@ -2,31 +2,39 @@
 
 use std::borrow::Cow;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use auth::scram::{Credential, Hash};
 use auth::token::{Claims, KeySet, TokenError};
-use uuid::Uuid;
 use wire::ErrorCode;
 use wire::sasl_authenticate::{Request, Response};
 
 use super::call::{Call, Refused, Session};
 use crate::config::ListenerSecurity;
 use crate::io::Runtime;
-use crate::metadata::{CredentialKey, Image};
+use crate::metadata::{CredentialKey, DelegationToken, Image};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::Piece;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
-use crate::security::{Book, LoginError, Said};
+use crate::node::process::Node;
+use crate::security::{Book, LoginError, Said, live_hmac};
 
 /// What logins through one listener are checked against.
 struct Ledger<'a> {
     image: &'a Image,
     security: &'a ListenerSecurity,
+    node: &'a Node,
     keys: &'a KeySet,
-    secret: Uuid,
     now_ms: i64,
+}
+
+impl Ledger<'_> {
+    fn live_token(&self, id: &str) -> Option<&DelegationToken> {
+        let token = self.image.tokens().get(id)?;
+        live_hmac(token, self.node.settings.security.delegation.as_ref()?, self.now_ms).map(|_| &**token)
+    }
 }
 
 impl Book for Ledger<'_> {
@@ -39,18 +47,30 @@ impl Book for Ledger<'_> {
     }
 
     fn credential(&self, hash: Hash, user: &str, is_token: bool) -> Credential {
-        let key = CredentialKey { user: user.to_owned(), hash };
-        let known = self.image.credentials().get(&key).filter(|_| !is_token).cloned();
-        known.unwrap_or_else(|| Credential::of_nobody(hash, self.secret.as_bytes(), user))
+        let known = match is_token {
+            true => self.live_token(user).map(|token| &token.credentials[hash as usize]),
+            false => self.image.credentials().get(&CredentialKey { user: user.to_owned(), hash }),
+        };
+        known
+            .cloned()
+            .unwrap_or_else(|| Credential::of_nobody(hash, self.node.clients.secret.as_bytes(), user))
     }
 
     fn token(&self, token: &str) -> Result<Claims, TokenError> {
-        let tokens = self.security.tokens.as_ref().ok_or(TokenError::UnknownKey)?;
-        auth::token::verify(token, self.keys, &tokens.rules, self.now_ms)
+        let rules = &self.security.tokens.as_ref().ok_or(TokenError::UnknownKey)?.rules;
+        let mut claims = auth::token::verify(token, self.keys, rules, self.now_ms);
+        match &mut claims {
+            Err(TokenError::UnknownKey) => _ = self.node.clients.keys_missed.fetch_add(1, Ordering::Relaxed),
+            // It counts only because clocks may differ: so does its login.
+            Ok(claims) if claims.expires_ms <= self.now_ms => claims.expires_ms += rules.skew_seconds * 1000,
+            _ => {}
+        }
+        claims
     }
 
-    fn owner(&self, _: &str) -> Option<String> {
-        None
+    fn owner(&self, token_id: &str) -> Option<(String, i64)> {
+        let token = self.live_token(token_id)?;
+        Some((token.owner.strip_prefix("User:")?.to_owned(), token.expires_ms))
     }
 }
 
@@ -76,7 +96,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Ok(())
         }
         Err(error) => {
-            note(&call, &error).await;
+            refused(call.core, call.session).await;
             call.answer(&Response {
                 error_code: ErrorCode::SaslAuthenticationFailed,
                 error_message: Some(Cow::Owned(error.to_string())),
@@ -103,8 +123,8 @@ pub(crate) async fn serve_raw<R: Runtime>(
             out.reply(Reply::new(writer));
             Ok(())
         }
-        Err(error) => {
-            refused(core, session, &error).await;
+        Err(_) => {
+            refused(core, session).await;
             Err(Refused::Login)
         }
     }
@@ -120,38 +140,28 @@ fn hear<R: Runtime>(
     let (catalog, now) = (core.catalog(), core.now());
     let security = &node.settings.security.listeners[session.listener];
     let keys = node.clients.keys(session.listener);
-    let ledger = Ledger {
-        image: catalog.image(),
-        security,
-        keys: &keys,
-        secret: node.clients.secret,
-        now_ms: now.wall.0,
-    };
+    let ledger = Ledger { image: catalog.image(), security, keys: &keys, node, now_ms: now.wall.0 };
     let nonce = core.runtime.random_id().simple().to_string();
     let login = session.login.as_mut().ok_or(LoginError::NoMechanism)?;
     let said = login.hear(words, &ledger, &nonce)?;
     let Some(done) = &said.done else { return Ok((said, Duration::ZERO)) };
     let of_token =
         done.expires_ms.map(|at| Duration::from_millis(at.saturating_sub(now.wall.0).max(1) as u64));
-    let lifetime = [security.reauthenticate, of_token].into_iter().flatten().min();
+    let of_listener =
+        login.mechanism().and_then(|mechanism| security.reauthenticate.get(&mechanism).copied());
+    let lifetime = [of_listener, of_token].into_iter().flatten().min();
     let mut who = done.who(session.peer.ip());
     who.until = lifetime.map(|lifetime| core.monotonic().after(lifetime));
-    tracing::debug!(target: "audit", principal = %who.principal, address = %who.address, "logged in");
+    tracing::debug!(target: "audit", principal = &*who.principal, address = %who.address, "logged in");
     session.who = Rc::new(who);
-    session.limits = None;
     core.counters.logins.add(1);
     Ok((said, lifetime.unwrap_or_default()))
 }
 
 /// Takes note of a login that failed, and lets time pass: who guesses passwords has few tries.
-pub(super) async fn note<R: Runtime>(call: &Call<'_, R>, error: &LoginError) {
-    refused(call.core, call.session, error).await;
-}
-
-async fn refused<R: Runtime>(core: &Rc<Core<R>>, session: &Session<R>, error: &LoginError) {
+pub(super) async fn refused<R: Runtime>(core: &Core<R>, session: &Session<R>) {
     core.counters.logins_refused.add(1);
-    if core.refusals.may(core.monotonic()) {
-        tracing::warn!(target: "audit", address = %session.peer.ip(), %error, "a login failed");
-    }
+    let attempt = session.login.as_ref().map_or("", |login| login.attempt());
+    core.audit.refused(core.now(), &session.who, "a login failed", attempt);
     core.runtime.sleep(core.node.settings.security.refusal_delay).await;
 }

@@ -27,11 +27,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let known = Mechanism::named(request.mechanism).filter(|known| security.mechanisms.contains(known));
     let Some(mechanism) = known else {
+        call.core.counters.logins_refused.add(1);
+        let attempt = format!("{:.32}, which this listener does not have", request.mechanism);
+        call.core.audit.refused(call.core.now(), &call.session.who, "a login failed", &attempt);
         call.answer(&answer(ErrorCode::UnsupportedSaslMechanism));
         return Err(Refused::Login);
     };
-    if let Err(error) = login.choose(mechanism, version == VERSION_OF_RAW_WORDS) {
-        sasl_authenticate::note(&call, &error).await;
+    if login.choose(mechanism, version == VERSION_OF_RAW_WORDS).is_err() {
+        sasl_authenticate::refused(call.core, call.session).await;
         call.answer(&answer(ErrorCode::UnsupportedSaslMechanism));
         return Err(Refused::Login);
     }

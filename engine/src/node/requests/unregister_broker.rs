@@ -35,6 +35,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         Ok(left) => left.map_err(|refused| (of_refusal(&refused), refused.message)),
         Err(error) => Err(of_control(&error)),
     };
+    call.did("removed a broker", outcome.is_ok().then_some(node.0));
     let (error_code, error_message) = told(outcome);
     call.answer(&Response { error_code, error_message, ..Response::default() });
     Ok(())

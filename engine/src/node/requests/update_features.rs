@@ -23,6 +23,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Ok(());
     }
     let outcome = update(&call, &request, version).await;
+    let made = request.feature_updates.iter().filter(|_| outcome.is_ok() && !request.validate_only);
+    call.did(
+        "altered features",
+        made.map(|update| format!("{}={}", update.feature, update.max_version_level)),
+    );
     let (error_code, error_message) = told(outcome);
     let result = |feature: &str| FeatureResult {
         feature: feature.to_owned().into(),

@@ -46,6 +46,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             false => Marked::new(),
         };
         let marked: BTreeMap<PartitionKey, ErrorCode> = marked.into_iter().collect();
+        call.did(
+            "ended a producer's transaction",
+            marked.values().any(|code| !code.is_err()).then_some(wanted.producer_id),
+        );
         let result = |topic: &str, partition_index| {
             let error_code = match find(topic, partition_index).map(|key| marked.get(&key)) {
                 Ok(Some(code)) => *code,

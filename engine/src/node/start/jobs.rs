@@ -20,6 +20,8 @@ impl<R: Runtime> Core<R> {
         jobs.push(self.runtime.start(self.clone().run_acks()));
         jobs.push(self.runtime.start(self.clone().run_coordinator_clock::<group::Coordinator>()));
         jobs.push(self.runtime.start(self.clone().run_coordinator_clock::<txn::Coordinator>()));
+        let audit_topic = self.node.settings.security.audit_topic.clone().filter(|_| !self.node.read_only);
+        jobs.extend(audit_topic.map(|topic| self.runtime.start(self.clone().feed_audit_topic(topic))));
         jobs
     }
 }

@@ -104,7 +104,7 @@ fn plainly(acls: &[Acl], who: &Who, wanted: Operation, topic: &str, is_open: boo
             && (acl.operation == All || acl.operation == wanted || acl.is_allowed && implied)
     };
     let of_topic: Vec<&Acl> = acls.iter().filter(named).collect();
-    let mut fitting = of_topic.iter().copied().filter(|acl| fits(&acl));
+    let mut fitting = of_topic.iter().copied().filter(|acl| fits(acl));
     match fitting.clone().any(|acl| !acl.is_allowed) {
         true => false,
         false => fitting.next().is_some() || (of_topic.is_empty() && is_open),

@@ -26,15 +26,17 @@ fn quotas(set: &[(Option<Quoted>, Option<Quoted>, f64)]) -> Quotas {
 #[test]
 fn who_takes_too_much_rests_until_it_is_even() {
     let meters = Meters::default();
-    let limits = meters.limits(&quotas(&[(name("alice"), None, 1000.0)]), "alice", "any", HERE);
+    let limits = meters.limits(&quotas(&[(name("alice"), None, 1000.0)]), "alice", "any");
     let take = |ms, amount| limits.take(Quota::Produce, at(ms), amount).as_millis();
     assert_eq!(take(0, 1000.0), 0, "a second's worth at once");
     assert_eq!(take(0, 500.0), 500);
     assert_eq!(take(500, 0.0), 0, "it has rested");
     assert_eq!(take(10_000, 1000.0), 0, "nothing is saved up beyond a second");
     assert_eq!(take(10_000, 1000.0), 1000);
-    assert_eq!(take(10_000, 1e300), 10_000, "no rest is endless");
+    assert_eq!(take(10_000, 1e300), 3_599_000, "no rest is endless");
     assert_eq!(limits.take(Quota::Fetch, at(0), 1e9), Duration::ZERO, "of another kind");
+    let raised = meters.limits(&quotas(&[(name("alice"), None, 2000.0)]), "alice", "any");
+    assert_eq!(raised.take(Quota::Produce, at(10_000), 1.0), Duration::ZERO, "a new quota forgives");
 }
 
 #[test]
@@ -48,7 +50,7 @@ fn all_of_its_connections_share_a_limit_and_the_most_exact_one_counts() {
     ]);
     let meters = Meters::default();
     let rest = |user: &str, client: &str| {
-        let limits = meters.limits(&quotas, user, client, HERE);
+        let limits = meters.limits(&quotas, user, client);
         limits.take(Quota::Produce, at(0), 6.0).as_millis()
     };
     assert_eq!(rest("alice", "app"), 5000);
@@ -83,9 +85,13 @@ fn an_address_opens_so_many_connections_a_second() {
     let entity = QuotaEntity { ip: Some(Quoted::Default), ..QuotaEntity::default() };
     let amounts = [(Quota::Connections.name().to_owned(), Amount::new(2.0))];
     let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());
-    let open = |ms, ip: IpAddr| {
-        meters.limits(&quotas, "a", "b", ip).take(Quota::Connections, at(ms), 1.0).as_millis()
-    };
-    assert_eq!([open(0, HERE), open(0, HERE), open(0, HERE)], [0, 0, 500]);
-    assert_eq!(open(0, [10, 0, 0, 1].into()), 0, "another one has its own");
+    let open = |ms, ip: IpAddr| meters.connect(&quotas, Some(5), ip, at(ms)).map(|wait| wait.as_millis());
+    assert_eq!([0; 6].map(|ms| open(ms, HERE)), [Some(0), Some(0), Some(500), Some(1000), None, None]);
+    let other = [127, 0, 0, 2].into();
+    assert_eq!(
+        [open(0, other), open(0, other)],
+        [Some(0), Some(200)],
+        "another one waits for the broker's rate alone"
+    );
+    assert_eq!(open(2000, HERE), Some(0), "those that were closed count for nothing");
 }

@@ -28,8 +28,8 @@ impl Book for Friends {
         }
     }
 
-    fn owner(&self, token_id: &str) -> Option<String> {
-        (token_id == "token-7").then(|| "carol".to_owned())
+    fn owner(&self, token_id: &str) -> Option<(String, i64)> {
+        (token_id == "token-7").then(|| ("carol".to_owned(), 88))
     }
 }
 
@@ -73,7 +73,7 @@ fn every_mechanism_says_who_it_is() {
 fn a_delegation_token_stands_for_its_owner() {
     let scram = Mechanism::Scram(Hash::Sha256);
     let done = log_in(&mut Login::default(), scram, &password("token-7", "secret", true)).unwrap();
-    assert_eq!((done.user.as_str(), done.by_token), ("carol", true));
+    assert_eq!((done.user.as_str(), done.by_token, done.expires_ms), ("carol", true, Some(88)));
     assert!(log_in(&mut Login::default(), scram, &password("token-7", "secret", false)).is_err());
 }
 
@@ -101,5 +101,20 @@ fn words_out_of_turn_are_refused() {
         login.choose(Mechanism::Plain, true).unwrap();
         assert!(login.is_raw());
         assert!(login.hear(wrong, &Friends, "n").is_err());
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_words_without_a_secret_log_anybody_in(
+        words in proptest::collection::vec("(n,,|n,a=|n=alice|,r=x|c=biws|,p=|=2C|auth=Bearer |\\x00|\\x01|,|.){0,9}", 1..3),
+    ) {
+        for mechanism in Mechanism::ALL {
+            let mut login = Login::default();
+            login.choose(mechanism, false).unwrap();
+            for word in &words {
+                assert!(!login.hear(word.as_bytes(), &Friends, "n").is_ok_and(|said| said.done.is_some()));
+            }
+        }
     }
 }

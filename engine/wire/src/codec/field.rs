@@ -14,6 +14,8 @@ pub trait Field<'a>: Sized {
     fn read(r: &mut Reader<'a>, shape: Shape) -> Result<Self, DecodeError>;
     /// Writes the value.
     fn write(&self, w: &mut Writer, shape: Shape);
+    /// Raises its `throttle_time_ms` to this, if it has such a field (KIP-219).
+    fn throttle(&mut self, _ms: i32) {}
 }
 
 macro_rules! primitive {

@@ -47,6 +47,12 @@ macro_rules! message {
     ($(#[$meta:meta])* pub struct $name:ident { $($fields:tt)* } $(tags { $($tags:tt)* })?) => {
         message!(@define [$(#[$meta])*] $name [] 'r { $($fields)* } { $($($tags)*)? });
     };
+    (@throttle throttle_time_ms) => {
+        fn throttle(&mut self, ms: i32) {
+            self.throttle_time_ms = self.throttle_time_ms.max(ms);
+        }
+    };
+    (@throttle $other:ident) => {};
     (@default) => { Default::default() };
     (@default $default:expr) => { $default };
     (@define [$(#[$meta:meta])*] $name:ident [$($generics:tt)*] $lt:lifetime
@@ -70,6 +76,8 @@ macro_rules! message {
         }
 
         impl<$lt> $crate::codec::Field<$lt> for $name $($generics)* {
+            $( message!(@throttle $field); )*
+
             fn size_min(shape: $crate::codec::Shape) -> usize {
                 usize::from(shape.flexible)
                 $(

@@ -8,10 +8,10 @@ use auth::rustls::pki_types::CertificateDer;
 
 use super::{RingSocket, Socket, TlsSocket};
 use crate::runtime::MovingSocket;
+use crate::tls::{Live, Session};
 
 /// A connection of either kind.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "most are plain, or all are not")]
 pub enum AnySocket {
     /// Whose bytes are seen by whoever listens in.
     Plain(RingSocket),
@@ -29,6 +29,15 @@ macro_rules! either {
 }
 
 impl AnySocket {
+    /// A connection that came to a port with these keys, or without any.
+    ///
+    /// # Errors
+    /// The configuration's.
+    pub fn accepted(socket: RingSocket, keys: Option<&Live>) -> io::Result<AnySocket> {
+        let Some(keys) = keys else { return Ok(AnySocket::Plain(socket)) };
+        Ok(AnySocket::Tls(TlsSocket::new(socket, Session::server(keys.current())?)))
+    }
+
     /// Waits until both ends have agreed on how it is encrypted: the certificate that the other end showed.
     ///
     /// # Errors

@@ -1,15 +1,22 @@
 //! A socket whose bytes are encrypted.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use auth::rustls::pki_types::CertificateDer;
 
 use super::{RingSocket, Socket};
-use crate::runtime::MovingSocket;
+use crate::runtime::{MovingSocket, begin_work, fair};
 use crate::tls::Session;
+
+thread_local! {
+    /// Handshakes take turns: however many there are, a request of another client waits for one signature at a time.
+    static HANDSHAKES: Rc<futures_util::lock::Mutex<()>> = Rc::default();
+}
 
 /// A connection whose bytes are encrypted.
 #[derive(Debug)]
@@ -49,20 +56,45 @@ impl TlsSocket {
         }
     }
 
+    /// Whether both ends have still to agree.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.session.borrow().as_ref().is_some_and(|session| session.is_new())
+    }
+
     /// Waits until both ends have agreed.
     ///
     /// # Errors
     /// The other end does not fit, or is gone.
     pub async fn greet(&self) -> io::Result<()> {
-        let step = |cx: &mut Context<'_>| {
-            self.with(|session| {
-                let greeted = session.greet(&mut |into| at_once(self.under.poll_receive(cx, into)));
-                // What was said meanwhile; also why it ends.
-                let flushed = session.flush(&mut |parts| at_once(self.under.poll_send(cx, parts)));
-                greeted.and(flushed)
+        while self.is_new() {
+            self.flush().await?;
+            poll_fn(|cx| {
+                polled(
+                    self.with(|session| session.hear(&mut |into| at_once(self.under.poll_receive(cx, into)))),
+                )
             })
-        };
-        std::future::poll_fn(|cx| polled(step(cx))).await
+            .await?;
+            let turns = HANDSHAKES.with(Rc::clone);
+            let _turn = turns.lock().await;
+            let work = begin_work();
+            let greeted = self.with(|session| {
+                let greeted = session.greet();
+                // Its answer; also why it ends.
+                let _ = session.flush(&mut |parts| self.under.send(parts));
+                greeted
+            });
+            fair(work).await;
+            greeted?;
+        }
+        self.flush().await
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        poll_fn(|cx| {
+            polled(self.with(|session| session.flush(&mut |parts| at_once(self.under.poll_send(cx, parts)))))
+        })
+        .await
     }
 
     /// The certificate that the other end showed.
@@ -101,8 +133,8 @@ impl Socket for TlsSocket {
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         polled(self.with(|session| {
             let received = session.receive(into, &mut |into| at_once(self.under.poll_receive(cx, into)));
-            // The protocol may have something to say by itself.
-            let _ = session.flush(&mut |parts| at_once(self.under.poll_send(cx, parts)));
+            // The protocol may have something to say by itself. Nobody waits for that: who sends would lose its wake-up.
+            let _ = session.flush(&mut |parts| self.under.send(parts));
             received
         }))
     }

@@ -105,7 +105,7 @@ fn nobody_has_a_quota_and_a_filter_that_fits_nothing_is_refused() {
 }
 
 #[test]
-fn a_quota_that_would_not_hold_is_refused_and_there_is_none_to_remove() {
+fn a_quota_is_set_and_removed_without_an_authorizer() {
     let broker = Broker::start(&[]);
     let mut client = broker.client();
     let entry = |remove| alter_client_quotas::Entry {
@@ -115,19 +115,18 @@ fn a_quota_that_would_not_hold_is_refused_and_there_is_none_to_remove() {
         }],
         ops: vec![alter_client_quotas::Op { key: "producer_byte_rate", value: 1.0, remove }],
     };
-    for version in 0..=1 {
-        let request =
-            alter_client_quotas::Request { entries: vec![entry(true), entry(false)], validate_only: false };
+    for (version, remove) in [(0, true), (0, false), (1, true), (1, false)] {
+        let request = alter_client_quotas::Request { entries: vec![entry(remove)], validate_only: false };
         let body = client.call(version, &request);
         let response = alter_client_quotas::Response::decode(version, &mut Reader::new(&body)).unwrap();
         let codes: Vec<_> = response.entries.iter().map(|e| e.error_code).collect();
-        assert_eq!(codes, [ErrorCode::None, ErrorCode::UnsupportedVersion]);
-        assert_eq!(response.entries[1].entity, entry(false).entity);
+        assert_eq!(codes, [ErrorCode::None]);
+        assert_eq!(response.entries[0].entity, entry(false).entity);
     }
 }
 
 #[test]
-fn no_user_has_a_password_and_none_is_kept() {
+fn users_that_do_not_exist_and_passwords_that_cannot_be_are_told_so() {
     use describe_user_scram_credentials::{Request, Response, User};
     let broker = Broker::start(&[]);
     let mut client = broker.client();
@@ -158,7 +157,7 @@ fn no_user_has_a_password_and_none_is_kept() {
     let body = client.call(0, &request);
     let response = alter_user_scram_credentials::Response::decode(0, &mut Reader::new(&body)).unwrap();
     let told: Vec<_> = response.results.iter().map(|r| (r.user.as_ref(), r.error_code)).collect();
-    assert_eq!(told, [("a", ErrorCode::ResourceNotFound), ("b", ErrorCode::UnsupportedVersion)]);
+    assert_eq!(told, [("a", ErrorCode::ResourceNotFound), ("b", ErrorCode::UnacceptableCredential)]);
 }
 
 #[test]

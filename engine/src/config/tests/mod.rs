@@ -1,3 +1,5 @@
+mod security;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -172,7 +174,6 @@ fn what_cannot_be_honoured_is_refused_at_the_start() {
     let cases: &[(&str, &str)] = &[
         ("log.dirs", "/a,/b"),
         ("ssl.engine.factory.class", "org.example.Factory"),
-        ("sasl.enabled.mechanisms", "GSSAPI"),
         ("authorizer.class.name", "org.example.Authorizer"),
         ("ssl.enabled.protocols", "TLSv1.1"),
         ("ssl.principal.mapping.rules", "CN=(.*)"),
@@ -589,39 +590,4 @@ fn a_broker_talks_to_others_only_where_it_is_told_to_and_to_strangers_never() {
         let error = broker(values).unwrap_err().to_string();
         assert!(error.contains(said) && !error.contains("short"), "{error}");
     }
-}
-
-#[test]
-fn each_listener_has_its_own_security() {
-    const PLAIN: &str =
-        "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"hush\";";
-    let settings = broker(&[
-        ("listeners", "PLAINTEXT://h:1,SSL://h:2,OUTSIDE://h:3"),
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,OUTSIDE:SASL_SSL"),
-        ("ssl.keystore.location", "/keys"),
-        ("ssl.keystore.password", "hush"),
-        ("listener.name.outside.ssl.keystore.location", "/other"),
-        ("listener.name.outside.sasl.enabled.mechanisms", "SCRAM-SHA-512,PLAIN"),
-        ("listener.name.outside.plain.sasl.jaas.config", PLAIN),
-        ("listener.name.ssl.ssl.client.auth", "required"),
-        ("ssl.truststore.location", "/trusted"),
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-        ("super.users", "User:admin; User:CN=ops,O=x"),
-    ])
-    .unwrap();
-    let security = &settings.security;
-    assert!(security.authorizes && security.super_users.contains("User:CN=ops,O=x"));
-    let [plain, ssl, outside] = &security.listeners[..] else { panic!("three listeners") };
-    assert_eq!((plain.protocol, &plain.tls), (Protocol::Plaintext, &None));
-    let keys = |of: &ListenerSecurity| match &of.tls.as_ref().unwrap().keys {
-        Store::File { path, .. } => path.clone(),
-        Store::Text(_) => panic!("they are in a file"),
-    };
-    assert_eq!((keys(ssl), keys(outside)), ("/keys".to_owned(), "/other".to_owned()));
-    assert_eq!(ssl.tls.as_ref().unwrap().client_auth, auth::tls::ClientAuth::Required);
-    assert_eq!(outside.mechanisms.len(), 2);
-    assert!(outside.passwords.contains_key("alice"));
-    assert!(!format!("{security:?}").contains("hush"), "secrets are not shown");
-    let told = described(&settings.describe(), "ssl.keystore.password");
-    assert_eq!((told.value, told.sensitive), (None, true));
 }

@@ -1,0 +1,67 @@
+//! What a broker's ports give away beyond its machine. Each start says it, and so does `ringlog doctor`.
+
+use core::net::IpAddr;
+
+use auth::tls::ClientAuth;
+
+use super::broker::BrokerSettings;
+use super::listener::Listener;
+use super::peers;
+use super::security::TlsSettings;
+
+/// A port that other machines reach, and that lacks something.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Exposure {
+    /// Its name and address.
+    pub port: String,
+    /// What it lacks: `authentication` or `encryption`.
+    pub lacks: &'static str,
+    /// What follows from that, and the fix.
+    pub advice: &'static str,
+}
+
+/// All of them; none for a broker on loopback.
+#[must_use]
+pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
+    let security = &settings.security;
+    let is_mutual =
+        |tls: &Option<TlsSettings>| tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+    let mut found = Vec::new();
+    for (listener, own) in settings.listeners.iter().zip(&security.listeners).filter(|(at, _)| !is_local(at))
+    {
+        let (lacks, advice) =
+            match (own.protocol.has_logins() || is_mutual(&own.tls), own.protocol.is_encrypted()) {
+                (true, true) => continue,
+                (true, false) => {
+                    ("encryption", "records and logins can be read on their way: make it SASL_SSL")
+                }
+                (false, _) if security.authorizes => {
+                    ("authentication", "whoever reaches it may do what User:ANONYMOUS may: make it SASL_SSL")
+                }
+                (false, _) => {
+                    ("authentication", "whoever reaches it reads and deletes everything: make it SASL_SSL")
+                }
+            };
+        found.push(Exposure { port: listener.to_string(), lacks, advice });
+    }
+    let between = settings
+        .peers
+        .as_ref()
+        .filter(|peers| !peers.listen.ip().is_loopback() && security.interbroker.is_none());
+    found.extend(between.map(|peers| Exposure {
+        port: format!("interbroker.listen={}", peers.listen),
+        lacks: "encryption",
+        advice: "records can be read and changed on their way between brokers: see `ringlog cluster certs`",
+    }));
+    let admin = settings.given("admin.listen").and_then(|given| peers::address(&given.value));
+    found.extend(admin.filter(|at| !at.ip().is_loopback() && !is_mutual(&security.admin)).map(|at| Exposure {
+        port: format!("admin.listen={at}"),
+        lacks: "authentication",
+        advice: "whoever reaches it sees all topics and groups, and can accept a clock that jumped: set admin.ssl.truststore.location",
+    }));
+    found
+}
+
+fn is_local(listener: &Listener) -> bool {
+    listener.host == "localhost" || listener.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}

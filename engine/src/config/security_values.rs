@@ -1,0 +1,284 @@
+//! Reads the settings of security.
+//!
+//! A setting for one listener (`listener.name.NAME.SETTING`) wins over the one for all; one for a mechanism
+//! (`listener.name.NAME.MECHANISM.SETTING`) over both.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use auth::jaas::LoginModule;
+use auth::sasl::Mechanism;
+use auth::subject::MappingRules;
+use auth::tls::{Ciphers, ClientAuth};
+
+use super::def::{ConfigError, Def, list_items};
+use super::listener::Listener;
+use super::security::{
+    DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,
+    TokenSettings,
+};
+use super::security_defs;
+
+/// What every setting of one listener begins with.
+const PREFIX: &str = "listener.name.";
+
+/// The definition of a setting for one listener; `None` where the name is no such one, or of one that has no effect for a
+/// listener alone.
+pub(super) fn of_listener(name: &str) -> Option<&'static Def> {
+    let rest = name.strip_prefix(PREFIX)?;
+    let is = |def: &&Def| {
+        rest.strip_suffix(def.name).is_some_and(|listener| listener.len() > 1 && listener.ends_with('.'))
+    };
+    // `ssl.key.password` ends like `ssl.key.password` alone: the longest name is meant.
+    security_defs::DEFS.iter().filter(is).max_by_key(|def| def.name.len())
+}
+
+/// Finds a setting's value in the narrowest place.
+struct Values<'a> {
+    of_all: &'a dyn Fn(&str) -> Option<String>,
+    of_listeners: &'a BTreeMap<String, String>,
+    listener: String,
+}
+
+impl Values<'_> {
+    fn own(&self, name: &str) -> Option<String> {
+        self.of_listeners.get(&format!("{PREFIX}{}.{name}", self.listener)).cloned()
+    }
+
+    fn get(&self, name: &str) -> Option<String> {
+        self.own(name).or_else(|| (self.of_all)(name)).filter(|value| !value.is_empty())
+    }
+
+    fn of_mechanism(&self, mechanism: Mechanism, name: &str) -> Option<String> {
+        let mechanism = mechanism.name().to_ascii_lowercase();
+        let own = self.own(&format!("{mechanism}.{name}"));
+        own.filter(|value| !value.is_empty()).or_else(|| self.get(name))
+    }
+
+    fn list(&self, name: &str) -> Vec<String> {
+        self.get(name).iter().flat_map(|value| list_items(value)).map(str::to_owned).collect()
+    }
+
+    fn hidden(&self, name: &str) -> Option<Hidden> {
+        self.get(name).map(Hidden)
+    }
+
+    fn store(&self, of: &str, texts: &[&str]) -> Option<Store> {
+        let texts: Vec<String> = texts.iter().filter_map(|name| self.get(name)).collect();
+        let has_own_file = self.own(&format!("{of}.location")).is_some_and(|path| !path.is_empty());
+        if !texts.is_empty() && !has_own_file {
+            return Some(Store::Text(Hidden(texts.join("\n"))));
+        }
+        let path = self.get(&format!("{of}.location"))?;
+        Some(Store::File { path, password: self.hidden(&format!("{of}.password")) })
+    }
+
+    fn tls(&self, protocol: Protocol) -> Result<TlsSettings, ConfigError> {
+        let keys = self.store("ssl.keystore", &["ssl.keystore.key", "ssl.keystore.certificate.chain"]);
+        let Some(keys) = keys else {
+            let reason = format!(
+                "listener {} is encrypted, and has no key: name the file with the broker's private key and certificates",
+                self.listener.to_ascii_uppercase()
+            );
+            return Err(ConfigError::new("ssl.keystore.location", "", reason));
+        };
+        // Who logs in needs no certificate, unless that very listener says so (KIP-684).
+        let asked =
+            if protocol.has_logins() { self.own("ssl.client.auth") } else { self.get("ssl.client.auth") };
+        let client_auth = match asked.as_deref() {
+            Some("required") => ClientAuth::Required,
+            Some("requested") => ClientAuth::Requested,
+            _ => ClientAuth::None,
+        };
+        let trusted = self.store("ssl.truststore", &["ssl.truststore.certificates"]);
+        if trusted.is_none() && client_auth != ClientAuth::None {
+            let reason = "clients are to show certificates, and nobody says whose count: name a file with their authorities";
+            return Err(ConfigError::new("ssl.truststore.location", "", reason));
+        }
+        let ciphers =
+            Ciphers { versions: self.list("ssl.enabled.protocols"), suites: self.list("ssl.cipher.suites") };
+        let revoked = self.get("ringlog.ssl.crl.location");
+        Ok(TlsSettings {
+            keys,
+            key_password: self.hidden("ssl.key.password"),
+            trusted,
+            client_auth,
+            ciphers,
+            revoked,
+        })
+    }
+
+    /// Of a port that is no listener of Kafka's: `admin` or `interbroker`. It inherits no store, and so no trust in clients.
+    fn tls_of_port(&self, port: &str) -> Result<Option<TlsSettings>, ConfigError> {
+        let trusted = self.store(&format!("{port}.ssl.truststore"), &[]);
+        let Some(keys) = self.store(&format!("{port}.ssl.keystore"), &[]) else {
+            let missing = |_| {
+                Err(ConfigError::new(
+                    &format!("{port}.ssl.keystore.location"),
+                    "",
+                    "a trust store needs a key store beside it",
+                ))
+            };
+            return trusted.map_or(Ok(None), missing);
+        };
+        Ok(Some(TlsSettings {
+            keys,
+            key_password: None,
+            client_auth: if trusted.is_some() { ClientAuth::Required } else { ClientAuth::None },
+            trusted,
+            ciphers: Ciphers::default(),
+            revoked: self.get("ringlog.ssl.crl.location"),
+        }))
+    }
+
+    fn interbroker(&self) -> Result<Option<TlsSettings>, ConfigError> {
+        let Some(mut tls) = self.tls_of_port("interbroker")? else { return Ok(None) };
+        if tls.trusted.is_none() {
+            let reason = "brokers know each other by their certificates: name the file of their authority";
+            return Err(ConfigError::new("interbroker.ssl.truststore.location", "", reason));
+        }
+        tls.ciphers.versions = vec!["TLSv1.3".to_owned()];
+        Ok(Some(tls))
+    }
+
+    fn delegation(&self) -> Option<DelegationSettings> {
+        Some(DelegationSettings {
+            secret_key: self.hidden("delegation.token.secret.key")?,
+            renewal_ms: self.get("delegation.token.expiry.time.ms")?.parse().ok()?,
+            lifetime_ms_max: self.get("delegation.token.max.lifetime.ms")?.parse().ok()?,
+        })
+    }
+
+    fn logins(&self, out: &mut ListenerSecurity) -> Result<(), ConfigError> {
+        const MECHANISMS: &str = "sasl.enabled.mechanisms";
+        const JAAS: &str = "sasl.jaas.config";
+        let listener = self.listener.to_ascii_uppercase();
+        if self.list(MECHANISMS).iter().any(|name| name == "GSSAPI") {
+            let reason = format!(
+                "Kerberos does not exist here: give listener {listener} SCRAM-SHA-512 or OAUTHBEARER"
+            );
+            return Err(ConfigError::new(MECHANISMS, "GSSAPI", reason));
+        }
+        out.mechanisms = self.list(MECHANISMS).iter().filter_map(|name| Mechanism::named(name)).collect();
+        if out.mechanisms.is_empty() {
+            let reason = format!("clients of listener {listener} log in: say how, as in SCRAM-SHA-512");
+            return Err(ConfigError::new(MECHANISMS, "", reason));
+        }
+        if out.mechanisms.contains(&Mechanism::Plain) {
+            let jaas = self.of_mechanism(Mechanism::Plain, JAAS).unwrap_or_default();
+            let refuse = |reason: String| ConfigError::new(JAAS, "(withheld)", reason);
+            let module = LoginModule::parse(&jaas).map_err(|why| {
+                refuse(format!(
+                    "{why}: for PLAIN write org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     user_NAME=\"PASSWORD\";"
+                ))
+            })?;
+            let users = module.users().map(|(user, password)| (user.to_owned(), Hidden(password.to_owned())));
+            out.passwords = users.collect();
+        }
+        for &mechanism in &out.mechanisms {
+            let ms = self.of_mechanism(mechanism, "connections.max.reauth.ms").and_then(|ms| ms.parse().ok());
+            out.reauthenticate
+                .extend(ms.filter(|&ms| ms > 0).map(|ms| (mechanism, Duration::from_millis(ms))));
+        }
+        out.tokens = out.mechanisms.contains(&Mechanism::OAuthBearer).then(|| self.tokens()).transpose()?;
+        Ok(())
+    }
+
+    fn tokens(&self) -> Result<TokenSettings, ConfigError> {
+        let get = |name: &str| self.of_mechanism(Mechanism::OAuthBearer, &format!("sasl.oauthbearer.{name}"));
+        let number = |name: &str| get(name).and_then(|text| text.parse::<i64>().ok()).unwrap_or_default();
+        let url = get("jwks.endpoint.url").unwrap_or_default();
+        let keys = match url.split_once(':') {
+            Some(("file", path)) => KeySource::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
+            Some(("https" | "http", _)) => KeySource::Url {
+                refresh: Duration::from_millis(number("jwks.endpoint.refresh.ms").unsigned_abs()),
+                trusted: self.issuer_store(),
+                url,
+            },
+            _ => {
+                let reason = "OAUTHBEARER checks signatures: say where the public keys are, as https://… or file:///PATH";
+                return Err(ConfigError::new("sasl.oauthbearer.jwks.endpoint.url", &url, reason));
+            }
+        };
+        let rules = auth::token::Rules {
+            issuer: get("expected.issuer"),
+            audiences: list_items(&get("expected.audience").unwrap_or_default()).map(str::to_owned).collect(),
+            skew_seconds: number("clock.skew.seconds"),
+            subject_claim: get("sub.claim.name").unwrap_or_else(|| "sub".into()),
+        };
+        Ok(TokenSettings { keys, rules })
+    }
+
+    /// Kafka has the trust store for the issuer's server among the options of the mechanism's JAAS entry (KIP-768).
+    fn issuer_store(&self) -> Option<Store> {
+        let module =
+            LoginModule::parse(&self.of_mechanism(Mechanism::OAuthBearer, "sasl.jaas.config")?).ok()?;
+        let password = module.option("ssl.truststore.password").map(|text| Hidden(text.to_owned()));
+        Some(Store::File { path: module.option("ssl.truststore.location")?.to_owned(), password })
+    }
+}
+
+/// Resolves all of it. `map` is `listener.security.protocol.map`.
+pub(super) fn resolve(
+    listeners: &[Listener],
+    map: &str,
+    of_all: &dyn Fn(&str) -> Option<String>,
+    of_listeners: &BTreeMap<String, String>,
+) -> Result<SecuritySettings, ConfigError> {
+    let all = Values { of_all, of_listeners, listener: String::new() };
+    let mut out = SecuritySettings {
+        authorizes: of_all("authorizer.class.name").is_some_and(|name| !name.is_empty()),
+        super_users: of_all("super.users")
+            .iter()
+            .flat_map(|users| users.split(';'))
+            .map(|user| user.trim().to_owned())
+            .filter(|user| !user.is_empty())
+            .collect(),
+        is_open: of_all("allow.everyone.if.no.acl.found").is_some_and(|v| v.eq_ignore_ascii_case("true")),
+        refusal_delay: Duration::from_millis(
+            of_all("connection.failed.authentication.delay.ms").and_then(|ms| ms.parse().ok()).unwrap_or(100),
+        ),
+        listeners: Vec::with_capacity(listeners.len()),
+        delegation: all.delegation(),
+        interbroker: all.interbroker()?,
+        admin: all.tls_of_port("admin")?,
+        audit_topic: all.get("ringlog.audit.topic"),
+    };
+    let protocols = protocols(map)?;
+    for listener in listeners {
+        let protocol = protocols.iter().find(|(of, _)| listener.name.eq_ignore_ascii_case(of));
+        let Some(&(_, protocol)) = protocol else {
+            let reason = format!("listener {0} has no protocol; add {0}:PLAINTEXT", listener.name);
+            return Err(ConfigError::new(MAP, map, reason));
+        };
+        let values = Values { of_all, of_listeners, listener: listener.name.to_ascii_lowercase() };
+        let mut security = ListenerSecurity { protocol, ..ListenerSecurity::default() };
+        if protocol.is_encrypted() {
+            security.tls = Some(values.tls(protocol)?);
+            let rules = values.get("ssl.principal.mapping.rules").unwrap_or_default();
+            security.names = MappingRules::parse(&rules).expect("checked by its definition");
+        }
+        if protocol.has_logins() {
+            values.logins(&mut security)?;
+        }
+        out.listeners.push(security);
+    }
+    Ok(out)
+}
+
+const MAP: &str = "listener.security.protocol.map";
+
+fn protocols(map: &str) -> Result<Vec<(&str, Protocol)>, ConfigError> {
+    let refuse = |reason: String| ConfigError::new(MAP, map, reason);
+    let protocol = |item| -> Result<(&str, Protocol), ConfigError> {
+        let (name, protocol) =
+            str::split_once(item, ':').ok_or_else(|| refuse(format!("{item:?} is not NAME:PROTOCOL")))?;
+        let known = Protocol::named(protocol.trim());
+        let known = known.ok_or_else(|| {
+            refuse(format!("{protocol:?} is none of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"))
+        })?;
+        Ok((name.trim(), known))
+    };
+    list_items(map).map(protocol).collect()
+}

@@ -1,0 +1,77 @@
+//! CreateDelegationToken (38): a token that stands for who asks (KIP-48), or for another user (KIP-373).
+
+use std::sync::Arc;
+
+use wire::ErrorCode;
+use wire::create_delegation_token::{Request, Response};
+
+use super::call::{Call, Refused};
+use super::delegation::{admit, code, parts};
+use super::errors::of_control;
+use crate::io::Runtime;
+use crate::metadata::Operation;
+use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::security::{TokenWish, add_token};
+
+pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+    let request: Request<'_> = call.decode()?;
+    Refused::above(ITEMS_PER_REQUEST_MAX, request.renewers.len())?;
+    let requester = call.session.who.principal.to_string();
+    let wish = TokenWish {
+        id: call.core.runtime.random_id().simple().to_string(),
+        owner: match request.owner_principal_name {
+            None | Some("") => requester.clone(),
+            Some(name) => format!("{:.249}:{name}", request.owner_principal_type.unwrap_or_default()),
+        },
+        requester,
+        renewers: request
+            .renewers
+            .iter()
+            .map(|r| format!("{}:{}", r.principal_type, r.principal_name))
+            .collect(),
+        lifetime_ms: request.max_lifetime_ms,
+    };
+    let mut response: Response<'_> =
+        create(&call, wish.clone()).await.unwrap_or_else(|error_code| Response {
+            error_code,
+            issue_timestamp_ms: -1,
+            expiry_timestamp_ms: -1,
+            max_timestamp_ms: -1,
+            ..Response::default()
+        });
+    (response.principal_type, response.principal_name) = parts(&wish.owner);
+    (response.token_requester_principal_type, response.token_requester_principal_name) =
+        parts(&wish.requester);
+    call.answer(&response);
+    Ok(())
+}
+
+async fn create<R: Runtime>(call: &Call<'_, R>, wish: TokenWish) -> Result<Response<'static>, ErrorCode> {
+    let (core, settings) = (call.core, admit(call)?.clone());
+    if wish.owner != wish.requester {
+        call.permit().user(Operation::CreateTokens, &wish.owner)?;
+    }
+    if wish.renewers.iter().chain([&wish.owner]).any(|principal| parts(principal).0 != "User") {
+        return Err(ErrorCode::InvalidPrincipalType);
+    }
+    let (hmac, now_ms) = (auth::delegation::hmac(&settings.secret_key.0, &wish.id), core.now().wall.0);
+    let token = {
+        let _place = core.aside.place(0).await;
+        Arc::new(core.runtime.aside(move || wish.issue(&settings, now_ms)).await)
+    };
+    let new = token.clone();
+    let added = core.change(move |catalog| match add_token(catalog.image().tokens(), &new) {
+        Ok(records) => (records, Ok(())),
+        Err(refusal) => (Vec::new(), Err(code(refusal))),
+    });
+    added.await.map_err(|error| of_control(&error).0)??;
+    call.did("created a delegation token", [format!("{} of {}", token.id, token.owner)]);
+    Ok(Response {
+        issue_timestamp_ms: token.issued_ms,
+        expiry_timestamp_ms: token.expires_ms,
+        max_timestamp_ms: token.expires_ms_max,
+        token_id: token.id.clone().into(),
+        hmac: hmac.into(),
+        ..Response::default()
+    })
+}

@@ -1,0 +1,56 @@
+//! What the APIs of delegation tokens share.
+
+use std::borrow::Cow;
+
+use wire::ErrorCode;
+
+use super::call::Call;
+use super::errors::of_control;
+use crate::config::DelegationSettings;
+use crate::io::Runtime;
+use crate::security::{TokenChange, TokenRefusal};
+
+/// The settings, for a client that may deal in tokens: it has proved who it is, and not by a token, which could else live for ever.
+pub(super) fn admit<'a, R: Runtime>(call: &Call<'a, R>) -> Result<&'a DelegationSettings, ErrorCode> {
+    if call.session.who.is_anonymous() || call.session.who.by_token {
+        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
+    }
+    call.core.node.settings.security.delegation.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)
+}
+
+/// The kind and the name of a principal.
+pub(super) fn parts(principal: &str) -> (Cow<'_, str>, Cow<'_, str>) {
+    let (kind, name) = principal.split_once(':').unwrap_or_default();
+    (kind.into(), name.into())
+}
+
+pub(super) fn code(refusal: TokenRefusal) -> ErrorCode {
+    match refusal {
+        TokenRefusal::NotFound => ErrorCode::DelegationTokenNotFound,
+        TokenRefusal::NotOwner => ErrorCode::DelegationTokenOwnerMismatch,
+        TokenRefusal::Expired => ErrorCode::DelegationTokenExpired,
+        TokenRefusal::TooMuch => ErrorCode::PolicyViolation,
+    }
+}
+
+/// Changes the token with this HMAC: its end, in ms since 1970.
+pub(super) async fn change<R: Runtime>(
+    call: &Call<'_, R>,
+    hmac: &[u8],
+    change: TokenChange,
+) -> Result<i64, ErrorCode> {
+    let (settings, principal) = (admit(call)?.clone(), call.session.who.principal.clone());
+    let (fingerprint, now_ms) = (auth::delegation::fingerprint(hmac), call.core.now().wall.0);
+    let changed = call.core.change(move |catalog| {
+        match change.decide(catalog.image().tokens(), (&principal, &fingerprint), &settings, now_ms) {
+            Ok((record, token)) => (vec![record], Ok(token)),
+            Err(refusal) => (Vec::new(), Err(code(refusal))),
+        }
+    });
+    let token = changed.await.map_err(|error| of_control(&error).0)??;
+    call.did(
+        "altered a delegation token",
+        [format!("{} of {} ends at {} ms", token.id, token.owner, token.expires_ms)],
+    );
+    Ok(token.expires_ms)
+}

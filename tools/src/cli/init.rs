@@ -1,0 +1,62 @@
+//! `ringlog cluster init`: the first users, whom nobody could log in to make.
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+use auth::sasl::Mechanism;
+use auth::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN};
+use engine::metadata::{CredentialKey, Credentials};
+use uuid::Uuid;
+
+use super::exit::Usage;
+use super::output::{Look, print_json};
+
+/// `ringlog cluster init`
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct InitArgs {
+    /// The data directory of any one broker, new or not
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// As for kafka-storage: 'SCRAM-SHA-512=[name=admin,password=…]'; without a password it is a line of standard input
+    #[arg(long, value_name = "USER", required = true)]
+    add_scram: Vec<String>,
+}
+
+pub(super) fn run(args: &InitArgs, look: Look) -> anyhow::Result<()> {
+    // Not a parser of clap's, whose errors would quote the password.
+    let users: Option<Credentials> = args.add_scram.iter().map(|text| user(text)).collect();
+    let users = users.ok_or_else(|| {
+        Usage::new(format!(
+            "write --add-scram 'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'; iterations= takes {ITERATIONS_MIN} to {ITERATIONS_MAX}"
+        ))
+    })?;
+    let names: Vec<String> = users.keys().map(|key| key.user.clone()).collect();
+    server::leave_first_users(&args.data, users).with_context(|| args.data.display().to_string())?;
+    match look {
+        Look::Json => print_json([("users", names.into())]),
+        Look::Text => println!("the broker's next start adds, unless they exist: {}", names.join(", ")),
+    }
+    Ok(())
+}
+
+fn user(text: &str) -> Option<(CredentialKey, Credential)> {
+    let (mechanism, fields) = text.strip_suffix(']')?.split_once("=[")?;
+    let Mechanism::Scram(hash) = Mechanism::named(mechanism)? else { return None };
+    let (mut name, mut password, mut iterations) = (None, None, ITERATIONS_MIN);
+    for field in fields.split(',') {
+        let (key, value) = field.split_once('=')?;
+        let value = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value);
+        match key.trim() {
+            "name" if (1..=1024).contains(&value.len()) => name = Some(value.to_owned()),
+            "password" => password = Some(value.to_owned()),
+            "iterations" => {
+                iterations = value.parse().ok().filter(|n| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(n))?
+            }
+            _ => return None,
+        }
+    }
+    let key = CredentialKey { user: name?, hash };
+    let password =
+        password.or_else(|| std::io::stdin().lines().next()?.ok()).filter(|text| !text.is_empty())?;
+    Some((key, Credential::of_password(hash, &password, Uuid::new_v4().as_bytes().to_vec(), iterations)))
+}
