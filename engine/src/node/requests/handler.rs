@@ -221,7 +221,7 @@ impl<R: Runtime> Service<R> for Handler<R> {
         frame: &[u8],
         out: &Rc<Outbox<Piece<R>>>,
     ) -> Result<Handled, Reason> {
-        let served = match session.throttle.rate(Quota::Requests).is_some() {
+        let served = match session.throttle.is_timed(&self.core) {
             false => self.serve(session, frame, out).await,
             // Boxed, as it is rare: its state would make every connection larger.
             true => {

@@ -35,6 +35,11 @@ impl Throttle {
         self.0.is_some() || !core.catalog().image().quotas().is_empty()
     }
 
+    /// Whether the time of the next request may count: before the first one its limits are not known.
+    pub(crate) fn is_timed<R: Runtime>(&self, core: &Core<R>) -> bool {
+        if self.0.is_some() { self.rate(Quota::Requests).is_some() } else { self.is_needed(core) }
+    }
+
     /// A request has come: finds the limits of whoever asks, and lets it rest first if it has to.
     pub(crate) async fn begin<R: Runtime>(&mut self, core: &Core<R>, user: &str, client_id: &str) {
         loop {
