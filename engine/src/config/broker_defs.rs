@@ -64,8 +64,6 @@ pub(super) const DEFS: &[Def] = &[
     Def::new("compression.lz4.level", Kind::Int(1, 17), Some("9"), "Default of the topic setting of the same name."),
     Def::new("compression.type", COMPRESSION_TYPES, Some("producer"), COMPRESSION_TYPE_DOC),
     Def::new("compression.zstd.level", Kind::Int(-131_072, 22), Some("3"), "Default of the topic setting of the same name."),
-    Def::new("connection.failed.authentication.delay.ms", Kind::Int(0, i32::MAX), Some("100"), "How long a failed authentication is answered late.")
-        .support(Support::NoEffect("nobody authenticates yet")).fixed(),
     Def::new(
         "connections.max.idle.ms",
         Kind::Long(-1, i64::MAX),

@@ -75,7 +75,7 @@ pub(super) const DEFS: &[Def] = &[
     .refuse(refuse_other_authorizers),
     Def::new(
         "connection.failed.authentication.delay.ms",
-        Kind::Int(0, 10_000),
+        Kind::Int(0, i32::MAX),
         Some("100"),
         "How long a failed login waits for its answer, ms.",
     )

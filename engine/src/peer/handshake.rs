@@ -312,7 +312,7 @@ mod tests {
         // The hello of a later version that has left this one behind.
         let on_the_way: fn(usize, &mut Vec<u8>) = |nth, frame| {
             if nth == 1 {
-                frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[2, 9]);
+                frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[8, 9]);
             }
         };
         Greeting { on_the_way, ..greeting() }.is_refused(Refusal::Protocol(Protocols::OURS));

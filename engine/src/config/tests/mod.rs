@@ -1,3 +1,5 @@
+//! Settings: their tables, where they come from, and how they are altered.
+
 mod security;
 
 use std::collections::BTreeMap;
