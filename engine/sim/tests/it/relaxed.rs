@@ -112,6 +112,23 @@ fn long_frames_go_to_the_disk_where_the_system_would_write_them_anyway() {
 }
 
 #[test]
+fn hundreds_of_files_are_flushed_together_however_much_the_journal_holds() {
+    let syncs_of_all = |partitions: i32| {
+        World::new(1).run(|w| async move {
+            let settings = ShardSettings { dirty_bytes_max: u64::MAX, ..journals(32 * JOURNAL) };
+            let (shard, _) = open(&w, POOL, &hosted(partitions), settings).await;
+            let (before, checkpoints) = (w.counters().syncs_of_all, shard.stats().checkpoints);
+            while shard.stats().checkpoints == checkpoints {
+                load(&w, &shard, partitions, 1).await;
+            }
+            w.counters().syncs_of_all - before
+        })
+    };
+    // Each has a new file and a new directory.
+    assert_eq!((syncs_of_all(125), syncs_of_all(131)), (0, 1));
+}
+
+#[test]
 fn producers_wait_while_the_disk_is_behind_and_go_on_with_it() {
     let world = World::new(3);
     let taken = world.run(|w| async move {

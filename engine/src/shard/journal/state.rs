@@ -31,6 +31,10 @@ const SHORT_FRAME_BYTES: u64 = 64 * 1024;
 /// A flush of one more file takes as long as writing so many bytes: 0.11 ms a file that has grown, on a disk of 600 MB/s.
 const FLUSH_BYTES: u64 = 64 * 1024;
 
+/// More are not flushed one by one, whatever that would spare: segments wait for a flush once too many have unflushed writes,
+/// and producers for segments. With 10,000 partitions 1,700 flushes held them for 0.2 s, on a busy disk for seconds.
+const FLUSHES_MAX: usize = 256;
+
 /// A checkpoint [clears the way](JournalState::clears_way) when one part in so many of a journal file is left: 200 ms at 20 MB/s.
 const LEFT_PARTS: u64 = 16;
 
@@ -137,7 +141,7 @@ impl<D: Disk> JournalState<D> {
     /// the frames in the system's memory too, which the next ones overwrite there once a checkpoint has covered them.
     pub(crate) fn plan_flush(&mut self, flushes: usize, now: Instant) -> bool {
         let unflushed = self.unflushed.bytes.min(self.ring.bytes_used());
-        let spares = unflushed > flushes as u64 * FLUSH_BYTES;
+        let spares = flushes <= FLUSHES_MAX && unflushed > flushes as u64 * FLUSH_BYTES;
         if !spares && unflushed > 0 {
             self.synced_all_at = Some(now);
         }
