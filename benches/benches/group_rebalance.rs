@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use engine::base::{CoreId, Instant, LeaderEpoch, NodeId, Now, PartitionKey, TopicId, WallMs};
+use engine::base::{CoreId, Instant, NodeId, Now, PartitionKey, TopicId, WallMs};
 use engine::config::GroupSettings;
 use engine::group::{
     Answer, Ask, ConsumerHeartbeatAsk, Coordinator, Effect, JoinAnswer, JoinAsk, MemberRef, Protocol,
@@ -61,16 +61,7 @@ fn image() -> Image {
     let id = TopicId(Uuid::from_u128(7));
     image.apply(&MetadataRecord::TopicCreated { id, name: "orders".to_owned() }).expect("new");
     for index in 0..PARTITIONS {
-        let state = PartitionState {
-            replicas: vec![NodeId(1)],
-            isr: vec![NodeId(1)],
-            leader: Some(NodeId(1)),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            core: CoreId(0),
-            reassignment: None,
-            unclean_epoch: None,
-        };
+        let state = PartitionState::new(vec![NodeId(1)], CoreId(0));
         let key = PartitionKey { topic: id, index };
         image.apply(&MetadataRecord::PartitionCreated { key, state }).expect("new");
     }

@@ -12,7 +12,7 @@ use super::{
     Context, PARTITIONS_PER_CORE_MAX, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, Refused, Why,
     is_cordoned,
 };
-use crate::base::{CoreId, LeaderEpoch, NodeId};
+use crate::base::{CoreId, NodeId};
 use crate::metadata::PartitionState;
 
 /// What a live broker has to do.
@@ -142,15 +142,6 @@ impl Room {
             load.cores[core % cores] += 1;
         }
         self.added += 1;
-        PartitionState {
-            isr: replicas.clone(),
-            leader: replicas.first().copied(),
-            replicas,
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            core: CoreId(core as u16),
-            reassignment: None,
-            unclean_epoch: None,
-        }
+        PartitionState::new(replicas, CoreId(core as u16))
     }
 }

@@ -102,6 +102,21 @@ pub struct Reassignment {
 }
 
 impl PartitionState {
+    /// A new partition on `core` of these brokers: all are in sync, and the first leads.
+    #[must_use]
+    pub fn new(replicas: Vec<NodeId>, core: CoreId) -> PartitionState {
+        PartitionState {
+            isr: replicas.clone(),
+            leader: replicas.first().copied(),
+            replicas,
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: 0,
+            core,
+            reassignment: None,
+            unclean_epoch: None,
+        }
+    }
+
     /// Replicas that are new and have to catch up before they count.
     #[must_use]
     pub fn adding(&self) -> Vec<NodeId> {

@@ -1,6 +1,6 @@
 //! How large a cluster is, and the records that make it.
 
-use engine::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, TopicId};
+use engine::base::{CoreId, NodeId, PartitionKey, TopicId};
 use engine::metadata::{Broker, BrokerSession, Endpoint, MetadataRecord, PartitionState};
 use uuid::Uuid;
 
@@ -66,15 +66,6 @@ impl Shape {
         let step = 1 + round / cores % NEIGHBOURS_MAX.min((self.brokers - 1) / 2);
         let replicas: Vec<NodeId> =
             (0..REPLICAS).map(|place| NodeId((nth + place * step) % self.brokers + 1)).collect();
-        PartitionState {
-            isr: replicas.clone(),
-            leader: replicas.first().copied(),
-            replicas,
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            core: CoreId((round % cores) as u16),
-            reassignment: None,
-            unclean_epoch: None,
-        }
+        PartitionState::new(replicas, CoreId((round % cores) as u16))
     }
 }

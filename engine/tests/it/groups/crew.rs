@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, TopicId};
+use engine::base::{CoreId, NodeId, PartitionKey, TopicId};
 use engine::group::{Answer, Ask, ConsumerHeartbeatAnswer, ConsumerHeartbeatAsk, GroupError};
 use engine::metadata::{Image, MetadataRecord, PartitionState, Position};
 use uuid::Uuid;
@@ -157,16 +157,7 @@ pub(crate) fn image(topics: &[(&str, i32)], version: u64) -> Image {
         let id = topic_id(name);
         image.apply(&MetadataRecord::TopicCreated { id, name: (*name).to_owned() }).expect("new");
         for index in 0..*partitions {
-            let state = PartitionState {
-                replicas: vec![NodeId(1)],
-                isr: vec![NodeId(1)],
-                leader: Some(NodeId(1)),
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: 0,
-                core: CoreId(0),
-                reassignment: None,
-                unclean_epoch: None,
-            };
+            let state = PartitionState::new(vec![NodeId(1)], CoreId(0));
             let key = PartitionKey { topic: id, index };
             image.apply(&MetadataRecord::PartitionCreated { key, state }).expect("new");
         }

@@ -38,16 +38,7 @@ async fn create_topic(disk: SimDisk) {
     let mut records = vec![MetadataRecord::TopicCreated { id: key(0).topic, name: "events".to_owned() }];
     records.extend((0..PARTITIONS).map(|index| MetadataRecord::PartitionCreated {
         key: key(index),
-        state: PartitionState {
-            replicas: vec![NodeId(0)],
-            isr: vec![NodeId(0)],
-            leader: Some(NodeId(0)),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            core: CoreId(0),
-            reassignment: None,
-            unclean_epoch: None,
-        },
+        state: PartitionState::new(vec![NodeId(0)], CoreId(0)),
     }));
     log.append(&records).await.expect("a fitting change");
 }
