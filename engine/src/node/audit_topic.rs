@@ -49,10 +49,11 @@ impl<R: Runtime> Core<R> {
         self.call(CoreId(0), move |core| async move { core.peers.send(leader, word).is_ok() }).await
     }
 
-    /// Takes the events of another broker.
+    /// Takes the events of another broker. That one may know sooner that this one leads, or later that it does no more:
+    /// then they go the way of this core's own.
     pub(super) async fn take_audit(self: Rc<Self>, events: Vec<AuditEvent>) {
         if !events.is_empty() && !self.append_audit(&events).await {
-            self.counters.audit_events_dropped.add(events.len() as u64);
+            events.into_iter().for_each(|event| self.audit.keep(event));
         }
     }
 

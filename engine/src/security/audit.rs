@@ -86,17 +86,25 @@ impl Audit {
         (self.waiting.as_ref().map(RefCell::take).unwrap_or_default(), self.dropped.take())
     }
 
+    /// The event waits for the topic, if there is one and room for it.
+    pub fn keep(&self, event: AuditEvent) {
+        let bytes = self.waiting_bytes.get() + event.json.len();
+        let Some(waiting) = self.waiting.as_ref().filter(|_| bytes <= WAITING_BYTES_MAX) else {
+            return self.dropped.set(self.dropped.get() + 1);
+        };
+        self.waiting_bytes.set(bytes);
+        waiting.borrow_mut().push(event);
+    }
+
     fn tell(&self, now: Now, who: &Who, action: &str, what: &str, left_out: Option<u64>) {
         // As fields of text they are quoted: no name can forge a line.
         let (principal, address) = (&*who.principal, who.address.to_string());
         tracing::info!(target: "audit", principal, address, what, left_out, "{action}");
-        let Some(waiting) = &self.waiting else { return };
+        if self.waiting.is_none() {
+            return;
+        }
         let json = serde_json::json!({"broker": self.broker.0, "principal": principal, "address": address, "action": action,
             "what": what, "left_out": left_out.unwrap_or(0)}).to_string();
-        if self.waiting_bytes.get() + json.len() > WAITING_BYTES_MAX {
-            return self.dropped.set(self.dropped.get() + 1);
-        }
-        self.waiting_bytes.set(self.waiting_bytes.get() + json.len());
-        waiting.borrow_mut().push(AuditEvent { time_ms: now.wall.0, json });
+        self.keep(AuditEvent { time_ms: now.wall.0, json });
     }
 }

@@ -1,5 +1,7 @@
 //! Three brokers are one cluster: whatever one of them is asked for, all of them know.
 
+#[path = "cluster/audit.rs"]
+mod audit;
 #[path = "cluster/elections.rs"]
 mod elections;
 #[path = "cluster/failover.rs"]
