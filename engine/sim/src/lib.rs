@@ -49,6 +49,7 @@ pub mod world;
 pub use disk::SimDisk;
 pub use faults::{Faults, Lie};
 pub use inode::Harm;
+pub use memory::joined;
 pub use network::Net;
 pub use node::SimNode;
 pub use null::NullDisk;

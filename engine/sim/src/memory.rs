@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::rc::Rc;
 
-use engine::io::Credit;
+use engine::io::{Credit, Slice};
 
 use crate::inode::Memory;
 
@@ -84,4 +84,10 @@ impl Chunk {
     pub(crate) fn memory(&self) -> Memory {
         if self.range == (0..self.bytes.len()) { self.bytes.clone() } else { Rc::new(self.to_vec()) }
     }
+}
+
+/// The bytes that a read brought, in one piece.
+#[must_use]
+pub fn joined(slices: &[Slice<Chunk>]) -> Vec<u8> {
+    slices.iter().map(|slice| &slice[..]).collect::<Vec<_>>().concat()
 }

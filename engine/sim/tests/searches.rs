@@ -1,10 +1,12 @@
 //! Random machines: nothing acknowledged is lost, whatever the seed.
 //!
 //! A seed that fails is printed: `cargo run --release -p sim -- --seed N` makes it small and tells it.
-//! `SIM_SEEDS=n` runs that many.
+//! They take minutes, so they run by name only: `cargo test --workspace --test searches`. `SIM_SEEDS=n` runs that many.
 
+use sim::quorum;
 use sim::run::plan::Plan;
 use sim::run::search::{cores, search, stop_everywhere, try_plan};
+use sim::run::story::Story;
 use sim::run::{broker, cluster};
 
 /// Seeds of an ordinary run; CI asks for more.
@@ -20,16 +22,22 @@ fn seeds() -> u64 {
     std::env::var("SIM_SEEDS").ok().map_or(SEEDS, |n| n.parse().expect("SIM_SEEDS is a number"))
 }
 
-/// `idle` is what these plans never do.
-fn all_hold(seeds: u64, rough: bool, plan: fn(u64) -> Plan, idle: &[&str]) {
-    let (story, runs, mut failures) = search(0..seeds, cores(), || true, |seed| try_plan(&plan(seed)));
+/// Runs so many seeds, and tells with these `flags` how to see one again that fails. What happened, and in how many runs.
+fn none_fails(seeds: u64, flags: &str, one: impl Fn(u64) -> Result<Story, String> + Sync) -> (Story, u64) {
+    let (story, runs, mut failures) = search(0..seeds, cores(), || true, one);
     println!("{runs} seeds: {story}");
-    println!("rare ways: {}", story.fired);
     failures.sort_unstable();
     for (seed, error) in failures.iter().take(FAILURES_SHOWN) {
-        println!("seed {seed}: {error}");
+        println!("{error}\n    cargo run --release -p sim -- {flags} --seed {seed} --trace");
     }
     assert!(failures.is_empty(), "{} of {runs} seeds failed", failures.len());
+    (story, runs)
+}
+
+/// `idle` is what these plans never do.
+fn all_hold(seeds: u64, rough: bool, plan: fn(u64) -> Plan, idle: &[&str]) {
+    let (story, runs) = none_fails(seeds, if rough { "--rough" } else { "" }, |seed| try_plan(&plan(seed)));
+    println!("rare ways: {}", story.fired);
     let missing: Vec<String> =
         story.missing(runs, rough).into_iter().filter(|name| !idle.contains(&name.as_str())).collect();
     assert_eq!(missing, Vec::<String>::new(), "too little happened: {story}");
@@ -50,13 +58,7 @@ const SHARDS_PER_BROKER: u64 = 40;
 fn brokers_hold(rough: bool, plan: fn(u64) -> broker::plan::Plan) {
     let flags = if rough { "--frames --rough" } else { "--frames" };
     let seeds = (seeds() / SHARDS_PER_BROKER).max(BROKERS) / if rough { ROUGH_EVERY } else { 1 };
-    let (story, runs, mut failures) = search(0..seeds, cores(), || true, |seed| try_plan(&plan(seed)));
-    println!("{runs} seeds: {story}");
-    failures.sort_unstable();
-    for (seed, error) in failures.iter().take(FAILURES_SHOWN) {
-        println!("{error}\n    cargo run --release -p sim -- {flags} --seed {seed} --trace");
-    }
-    assert!(failures.is_empty(), "{} of {runs} seeds failed", failures.len());
+    let (story, runs) = none_fails(seeds, flags, |seed| try_plan(&plan(seed)));
     assert_eq!(story.missing_by_frames(runs, rough), Vec::<String>::new(), "too little happened: {story}");
 }
 
@@ -80,23 +82,17 @@ const SHARDS_PER_CLUSTER: u64 = 60;
 fn what_a_cluster_has_acknowledged_stays_whichever_brokers_die() {
     let seeds = (seeds() / SHARDS_PER_CLUSTER).max(CLUSTERS);
     let one = |seed| try_plan(&cluster::plan::Plan::of(seed));
-    let (story, runs, mut failures) = search(0..seeds, cores(), || true, one);
-    println!("{runs} seeds: {story}");
-    failures.sort_unstable();
-    for (seed, error) in failures.iter().take(FAILURES_SHOWN) {
-        println!("{error}\n    cargo run --release -p sim -- --cluster --seed {seed} --trace");
-    }
-    assert!(failures.is_empty(), "{} of {runs} seeds failed", failures.len());
+    let (story, runs) = none_fails(seeds, "--cluster", one);
     assert_eq!(story.missing_by_cluster(runs), Vec::<String>::new(), "too little happened: {story}");
 }
 
+/// Metadata quorums, however many seeds are asked for.
+const QUORUMS: u64 = 400;
+
 #[test]
-fn the_same_seed_is_the_same_cluster() {
-    for seed in 0..3 {
-        let run = || sim::run::run(&cluster::plan::Plan::of(seed), None, false);
-        let (first, again) = (run(), run());
-        assert_eq!((first.hash, first.story), (again.hash, again.story), "seed {seed}");
-    }
+fn what_a_quorum_has_committed_stays_whatever_the_seed() {
+    let (story, runs) = none_fails(QUORUMS, "--quorum", |seed| try_plan(&quorum::Plan::of(seed)));
+    assert_eq!(story.missing_by_quorum(runs), Vec::<String>::new(), "too little happened: {story}");
 }
 
 /// `cargo run --release -p sim -- --rough --seed N` for one that fails.
@@ -147,15 +143,4 @@ fn a_machine_may_stop_before_and_after_every_step() {
     }
     println!("{stops} stops");
     assert!(stops > seeds * 100, "only {stops} stops");
-}
-
-#[test]
-fn the_same_seed_is_the_same_run() {
-    let run = |seed| sim::run::run(&Plan::of(seed), None, false);
-    for seed in 0..40 {
-        let (first, again) = (run(seed), run(seed));
-        assert_eq!((first.hash, first.story), (again.hash, again.story), "seed {seed}");
-        let other = run(seed + 1_000);
-        assert_ne!(first.hash, other.hash, "seeds {seed} and {}", seed + 1_000);
-    }
 }

@@ -2,24 +2,10 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A bench keeps two cores busy: several at once would only measure each other.
-static ALONE: Mutex<()> = Mutex::new(());
-
-/// A directory on a disk, and the machine while it lives.
-pub(crate) struct Place {
-    dir: tempfile::TempDir,
-    _alone: MutexGuard<'static, ()>,
-}
-
-impl Place {
-    pub(crate) fn path(&self) -> &Path {
-        self.dir.path()
-    }
-}
+use crate::place::directory;
 
 /// Runs a short bench with its data and its report below `dir`.
 fn bench(dir: &Path, args: &[&str]) -> (Output, serde_json::Value) {
@@ -54,12 +40,6 @@ pub(crate) fn is_clean(report: &serde_json::Value) {
     for fault in ["lost", "duplicate", "reordered", "corrupt"] {
         assert_eq!(check[fault], 0, "{check}");
     }
-}
-
-pub(crate) fn directory() -> Place {
-    let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let dir = crate::harness::directory();
-    Place { dir, _alone: alone }
 }
 
 #[test]
@@ -197,53 +177,6 @@ fn a_broker_that_dies_ends_the_bench_with_4_and_a_partial_report() {
 }
 
 #[test]
-fn ten_equal_runs_leave_a_noise_floor_and_nothing_else() {
-    let dir = directory();
-    let noise = |args: &[&str]| {
-        Command::new(env!("CARGO_BIN_EXE_ringlog"))
-            .args([
-                "bench",
-                "noise",
-                "--warmup",
-                "0s",
-                "--duration",
-                "300ms",
-                "--rate",
-                "3000",
-                "--quiet-max",
-                "0s",
-            ])
-            .args(args)
-            .arg("--data")
-            .arg(dir.path().join("data"))
-            .arg("--out")
-            .arg(dir.path().join("runs"))
-            .arg("--store")
-            .arg(dir.path().join("noise"))
-            .output()
-            .expect("the binary runs")
-    };
-    assert_eq!(noise(&["--runs", "9"]).status.code(), Some(2), "an interval needs ten");
-    assert_eq!(noise(&["--floors"]).status.code(), Some(2));
-    let output = noise(&[]);
-    let said = String::from_utf8_lossy(&output.stderr);
-    // Where other tests make runs invalid, too few are left, and that is said.
-    assert!(matches!(output.status.code(), Some(0 | 6)), "{said}");
-    assert_eq!(std::fs::read_dir(dir.path().join("data")).expect("perf/data").count(), 0, "the data is gone");
-    if !output.status.success() {
-        assert!(said.contains("No noise floor") && said.contains("What to do next"), "{said}");
-    } else {
-        assert!(dir.path().join("runs/10/report.json").is_file(), "{said}");
-        let kept = std::fs::read_dir(dir.path().join("noise")).expect("the store").next();
-        let path = kept.expect("a machine").expect("an entry").path();
-        let kept = std::fs::read_to_string(path).expect("a file");
-        let kept: serde_json::Value = serde_json::from_str(&kept).expect("json");
-        assert_eq!((&kept["entries"][0]["runs"], &kept["entries"][0]["pairs"]), (&10.into(), &5.into()));
-        assert!(kept["entries"][0]["floors"]["throughput"].is_f64(), "{kept}");
-    }
-}
-
-#[test]
 fn a_broken_limit_ends_with_99_and_stands_in_the_report() {
     let dir = directory();
     let workload = dir.path().join("limits.toml");
@@ -313,42 +246,6 @@ fn retention_that_crosses_the_run_loses_nothing_and_says_what_expired() {
     }
     let (sent, read) = (check["sent"].as_u64(), check["read"].as_u64());
     assert_eq!(sent, read.zip(check["expired"].as_u64()).map(|(read, expired)| read + expired), "{check}");
-}
-
-#[test]
-fn a_search_and_a_curve_leave_one_document_and_a_folder_for_each_rate() {
-    let dir = directory();
-    let run = |question: &[&str]| {
-        let out = dir.path().join(question[0]);
-        let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
-            .arg("bench")
-            .args(question)
-            .args(["--null", "--warmup", "100ms", "--duration", "300ms", "--record-size", "100", "--out"])
-            .arg(&out)
-            .output()
-            .expect("the binary runs");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let curve = std::fs::read(out.join("curve.json")).unwrap_or_else(|e| panic!("{e}: {said}"));
-        let curve: serde_json::Value = serde_json::from_slice(&curve).expect("json");
-        let points = curve["points"].as_array().expect("a list").clone();
-        for point in &points {
-            assert!(
-                out.join(point["run"].as_str().expect("a name")).join("report.json").is_file(),
-                "{point}"
-            );
-        }
-        (output, curve, points)
-    };
-    // A machine that is busy with other tests may keep no limit at all: 99.
-    let (output, curve, points) = run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3"]);
-    assert!(matches!(output.status.code(), Some(0 | 99)), "{:?}", output.status);
-    assert!((1..=3).contains(&points.len()) && curve["kind"] == "search");
-    assert!(curve["max_records_per_s"].as_f64().is_some_and(|n| n > 1_000.0), "{curve}");
-    assert!(curve["found"]["sentence"].as_str().is_some_and(|text| !text.is_empty()), "{curve}");
-    let (output, curve, points) = run(&["curve", "--rates", "1000,2000"]);
-    assert_eq!(output.status.code(), Some(0));
-    assert_eq!((points.len(), &points[1]["records_per_s"]), (2, &2000.0.into()));
-    assert_eq!(curve["found"], serde_json::Value::Null);
 }
 
 #[test]

@@ -4,7 +4,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::bench::{bench_with, directory, is_clean};
+use crate::bench::{bench_with, is_clean};
+use crate::place::directory;
 
 /// The report of a short load whose every record was read.
 #[track_caller]

@@ -11,14 +11,13 @@ mod data_dir;
 mod growth;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
-mod lab;
 mod log;
+#[path = "../lab/place.rs"]
+mod place;
 #[path = "../faults/process.rs"]
 mod process;
 mod ringlog;
 mod secured_brokers;
-mod self_check;
 mod serve;
 mod serve_settings;
-mod versus;
 mod versus_page;

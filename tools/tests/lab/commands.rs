@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::bench::{Place, directory};
+use crate::place::{Place, directory};
 
 /// Runs it in this folder, whose `home` is the user's.
 fn ringlog(place: &Place, args: &[&str]) -> Output {

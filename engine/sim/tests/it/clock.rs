@@ -7,6 +7,7 @@ use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::io::{Disk, FileName};
 use engine::record::{BatchBuilder, Codec};
 use engine::shard::{Shard, ShardSettings};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::storage::{self, hosted, journals, key};
@@ -187,7 +188,7 @@ fn a_jump_takes_no_tombstone_and_compacts_nothing_early() {
         rounds(6).await;
         assert!(shard.stats().compactions > 0);
         let has_tombstone = |slices: &[_]| -> bool {
-            let bytes: Vec<u8> = slices.iter().flat_map(|s: &engine::io::Slice<_>| s.to_vec()).collect();
+            let bytes = joined(slices);
             bytes.windows(4).any(|w| w == b"gone")
         };
         assert!(has_tombstone(&first().await), "it stays for a day");

@@ -13,6 +13,7 @@ use engine::io::{Disk, DiskOp, FileName};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records, crc_matches, payload};
 use engine::shard::{DeleteRecords, Shard};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::storage::{self, journals, key, on_core};
@@ -106,7 +107,7 @@ async fn read_some(
     while next < bounds.high_watermark.0 && reads > 0 {
         reads -= 1;
         let fetched = shard.read(key(0), Offset(next), bytes, true).await.expect("readable");
-        let bytes: Vec<u8> = fetched.slices.iter().flat_map(|s| s.iter().copied()).collect();
+        let bytes = joined(&fetched.slices);
         assert!(!bytes.is_empty(), "something stands at {next} or above");
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
@@ -206,7 +207,7 @@ fn a_compacted_log_is_the_fold_of_what_was_written_and_reads_from_every_offset()
         let end = shard.bounds(key(0)).expect("hosted").high_watermark.0;
         for from in 0..end {
             let fetched = shard.read(key(0), Offset(from), 1, true).await.expect("readable");
-            let bytes: Vec<u8> = fetched.slices.iter().flat_map(|s| s.iter().copied()).collect();
+            let bytes = joined(&fetched.slices);
             let header = BatchHeader::peek(&bytes).expect("a batch");
             assert!(header.last_offset().0 >= from, "from {from}");
             // Every time is found, or the first after it that is left.

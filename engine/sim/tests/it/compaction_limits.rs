@@ -9,6 +9,7 @@ use engine::base::Offset;
 use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
 use engine::shard::{Shard, ShardSettings};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::compaction::until_compacted;
@@ -164,7 +165,7 @@ async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
     let end = shard.bounds(key(0)).expect("hosted").high_watermark.0;
     while next < end {
         let fetched = shard.read(key(0), Offset(next), 200_000, true).await.expect("readable");
-        let bytes: Vec<u8> = fetched.slices.iter().flat_map(|s| s.iter().copied()).collect();
+        let bytes = joined(&fetched.slices);
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             let (batch, after) = rest.split_at(header.total_bytes().expect("sized"));

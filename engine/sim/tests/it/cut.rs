@@ -8,6 +8,7 @@ use engine::io::FileName;
 use engine::partition::Role;
 use engine::record::{BatchBuilder, BatchHeader, Codec, gap_batch};
 use engine::shard::{AppendError, CutError, DamagedPart, FetchError, Isolation, Place, Purpose, Shard};
+use sim::joined;
 use sim::{Harm, SimDisk, World};
 
 use crate::storage::{hosted, journals, key, open, produce};
@@ -50,7 +51,7 @@ async fn check(shard: &Shard<SimDisk>, cut: i64, end: i64) {
     let mut next = Offset(0);
     while next < Offset(end * RECORDS) {
         let fetched = shard.read(key(0), next, 60_000, true).await.expect("readable");
-        let bytes: Vec<u8> = fetched.slices.iter().flat_map(|slice| slice.to_vec()).collect();
+        let bytes = joined(&fetched.slices);
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             let number = header.base_offset().0 / RECORDS;

@@ -11,6 +11,7 @@ use engine::record::BatchHeader;
 use engine::shard::{
     AppendError, DeleteRecords, Purpose, RecoveryError, Shard, ShardSettings, SpaceLevel, SpaceLimits,
 };
+use sim::joined;
 use sim::{SimDisk, World, recover};
 
 use crate::metadata;
@@ -107,7 +108,7 @@ async fn readable(shard: &Shard<SimDisk>, index: i32) -> i64 {
     let first = from;
     loop {
         let fetched = shard.read(key(index), from, 256 * 1024, true).await.expect("readable");
-        let bytes: Vec<u8> = fetched.slices.iter().flat_map(|s| s.to_vec()).collect();
+        let bytes = joined(&fetched.slices);
         let mut rest = &bytes[..];
         if rest.is_empty() {
             return from.0 - first.0;

@@ -8,6 +8,7 @@ use engine::config::TopicSettings;
 use engine::io::{Disk, FileName};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{AppendError, Shard};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::storage::{self, on_core};
@@ -63,7 +64,7 @@ async fn check(shard: &Shard<SimDisk>, topic: u128, count: u64) {
     let mut next = 0;
     while next < count {
         let fetched = shard.read(key(topic), Offset(next as i64), 1 << 20, true).await.expect("readable");
-        let bytes: Vec<u8> = fetched.slices.iter().flat_map(|slice| slice.to_vec()).collect();
+        let bytes = joined(&fetched.slices);
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             let (whole, behind) = rest.split_at(header.total_bytes().expect("a length"));

@@ -3,6 +3,7 @@
 use engine::config::TopicSettings;
 use engine::partition::HostedPartition;
 use engine::shard::{AppendError, Shard};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::storage::{self, key};
@@ -43,7 +44,7 @@ async fn check_each(shard: &Shard<SimDisk>, partitions: i32, rounds: i32, bytes:
         let mut next = shard.bounds(key(index)).expect("hosted").log_start;
         for round in 0..rounds {
             let fetched = shard.read(key(index), next, 1, true).await.expect("readable");
-            let found: Vec<u8> = fetched.slices.iter().flat_map(|slice| slice.to_vec()).collect();
+            let found = joined(&fetched.slices);
             assert!(
                 found[16..] == batch(index, round, bytes)[16..],
                 "partition {index} at {next}, of {round}"

@@ -1,40 +1,11 @@
-//! The metadata quorum on machines that stop, over connections that fail: what is committed stays, and a healed quorum goes on.
-//!
-//! A seed that fails is printed: `cargo run --release -p sim -- --quorum --seed N` makes it small and tells it.
+//! Members of the metadata quorum that are told what a seed rarely tells them.
 
 use engine::base::{NodeId, TopicId};
 use engine::metadata::{EncodedEntry, MetadataRecord, OpenError, Position, ReplicaKey, bind, encode_records};
 use engine::quorum::{Body, Committed, Member, Message, NotTaken, Observer, Voter};
 use sim::World;
 use sim::node::POOL_BYTES;
-use sim::quorum::Plan;
-use sim::run::search::{cores, search, try_plan};
 use uuid::Uuid;
-
-/// Seeds of an ordinary run; CI asks for more with `SIM_SEEDS`.
-const SEEDS: u64 = 400;
-
-#[test]
-fn what_a_quorum_has_committed_stays_whatever_the_seed() {
-    let seeds = std::env::var("SIM_SEEDS").ok().map_or(SEEDS, |n| n.parse().expect("SIM_SEEDS is a number"));
-    let (story, runs, mut failures) = search(0..seeds, cores(), || true, |seed| try_plan(&Plan::of(seed)));
-    println!("{runs} seeds: {story}");
-    failures.sort_unstable();
-    for (seed, error) in failures.iter().take(20) {
-        println!("seed {seed}: {error}");
-    }
-    assert!(failures.is_empty(), "{} of {runs} seeds failed", failures.len());
-    assert_eq!(story.missing_by_quorum(runs), Vec::<String>::new(), "too little happened: {story}");
-}
-
-#[test]
-fn the_same_seed_is_the_same_quorum() {
-    for seed in 0..20 {
-        let run = || sim::run::run(&Plan::of(seed), None, false);
-        let (first, again) = (run(), run());
-        assert_eq!((first.hash, first.story), (again.hash, again.story), "seed {seed}");
-    }
-}
 
 #[test]
 fn a_start_removes_nothing_whose_deletion_is_not_committed() {

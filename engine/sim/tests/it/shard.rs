@@ -8,6 +8,7 @@ use engine::config::TopicSettings;
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{RecoveryReport, Shard};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::storage::{self, hosted, journals, key, produce, read_all};
@@ -235,7 +236,7 @@ fn a_pool_full_of_cached_batches_makes_room_for_readers() {
             let fetched = shard.read(key(0), from, 1 << 20, true).await.expect("readable");
             let last = fetched.slices.last().expect("something");
             assert!(!last.is_empty());
-            let bytes: Vec<u8> = fetched.slices.iter().flat_map(|s| s.to_vec()).collect();
+            let bytes = joined(&fetched.slices);
             let mut at = 0;
             while at < bytes.len() {
                 let header = BatchHeader::peek(&bytes[at..]).expect("a header");

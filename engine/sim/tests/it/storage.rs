@@ -10,6 +10,7 @@ use engine::shard::{
     AppendError, Fetched, Offline, RecoveryError, RecoveryReport, Shard, ShardSettings, Ticket,
 };
 use sim::disk::Chunk;
+use sim::joined;
 use sim::{SimDisk, World, recover};
 
 /// A partition of the one topic that most scripts have.
@@ -125,7 +126,7 @@ pub(crate) async fn insist(
 
 /// The batches that a read brought, each with its offset.
 pub(crate) fn batches(fetched: &Fetched<Chunk>) -> Vec<(Offset, Vec<u8>)> {
-    let bytes: Vec<u8> = fetched.slices.iter().flat_map(|slice| slice.to_vec()).collect();
+    let bytes = joined(&fetched.slices);
     let (mut found, mut rest) = (Vec::new(), &bytes[..]);
     while let Some(header) = BatchHeader::peek(rest) {
         let (whole, behind) = rest.split_at(header.total_bytes().expect("a length"));

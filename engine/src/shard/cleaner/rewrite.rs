@@ -56,6 +56,10 @@ impl Window {
     pub(crate) fn buffer(&mut self, wanted: Option<(u64, usize)>) -> Vec<u8> {
         let Some((_, len)) = wanted else { return Vec::new() };
         let mut buffer = std::mem::take(&mut self.spare);
+        if buffer.capacity() < HEADROOM + len {
+            // To grow it would copy bytes that nobody wants.
+            return vec![0; HEADROOM + len];
+        }
         buffer.resize(HEADROOM + len, 0);
         buffer
     }

@@ -5,6 +5,7 @@ use engine::metadata::PartitionState;
 
 use super::brokers::{BROKERS, Brokers, id};
 use super::ledger::{Batch, Partition, batches};
+use crate::joined;
 use crate::run::topic::Finding;
 use crate::universe::Universe;
 
@@ -127,9 +128,7 @@ pub(super) fn check_logs(universe: &Universe, brokers: &Brokers, partition: &Par
                 if read.bytes == 0 {
                     return Ok::<_, String>(log);
                 }
-                log.extend_from_slice(
-                    &read.slices.iter().flat_map(|slice| slice.iter().copied()).collect::<Vec<u8>>(),
-                );
+                log.extend_from_slice(&joined(&read.slices));
                 next = read.next;
             }
         };

@@ -17,6 +17,7 @@ use super::model::{Given, Model, What};
 use super::plan::{Act, COMPACTED, PARTITIONS, PRODUCERS, Plan};
 use crate::disk::SimDisk;
 use crate::faults::CutAt;
+use crate::joined;
 use crate::random::Random;
 use crate::run::Outcome;
 use crate::run::keep::Keep;
@@ -269,7 +270,7 @@ impl Run {
             Some(Err(error)) => return Err(format!("a read at {from} failed: {error}")),
             None => return Ok(i64::MAX),
         };
-        let read: Vec<u8> = fetched.slices.iter().flat_map(|slice| slice.iter().copied()).collect();
+        let read = joined(&fetched.slices);
         let (seen, next) = consumer::committed(&read, &fetched.aborted)?;
         self.story.read += seen.len() as u64;
         self.story.aborted_named += fetched.aborted.len() as u64;

@@ -5,6 +5,7 @@ use engine::log::Cause;
 use engine::record::BatchHeader;
 use engine::shard::FetchError;
 use sim::World;
+use sim::joined;
 
 use crate::damage::log::{
     MIB, POOL, batches, bytes_of, closed_sized, file, key, open_pooled, open_sized, pass_to, produce,
@@ -125,7 +126,7 @@ fn what_is_appended_while_damage_is_judged_is_not_fenced() {
                     match reader.read(key(), Offset(from), MIB, true).await {
                         Ok(fetched) => {
                             assert!(fetched.bytes > 0);
-                            let last = fetched.slices.iter().flat_map(|s| s.to_vec()).collect::<Vec<u8>>();
+                            let last = joined(&fetched.slices);
                             from = batches(&last).last().expect("a batch").1 + 1;
                         }
                         Err(FetchError::Fenced(range)) => return range,

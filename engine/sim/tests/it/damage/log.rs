@@ -6,6 +6,7 @@ use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 use engine::log::Cause;
 use engine::record::{BatchBuilder, BatchHeader, Codec, crc_matches};
 use engine::shard::{FetchError, Shard, ShardSettings};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::storage::{self, hosted, journals};
@@ -107,7 +108,7 @@ pub(crate) async fn pass_to(shard: &Shard<SimDisk>, end: i64, max_bytes: usize) 
     while from < end {
         match shard.read(key(), Offset(from), max_bytes, true).await {
             Ok(fetched) => {
-                let bytes: Vec<u8> = fetched.slices.iter().flat_map(|s| s.to_vec()).collect();
+                let bytes = joined(&fetched.slices);
                 assert!(!bytes.is_empty(), "nothing at {from}, below the high watermark");
                 let mut rest = &bytes[..];
                 while let Some(header) = BatchHeader::peek(rest) {

@@ -6,6 +6,7 @@ use engine::log::DamagedRange;
 use engine::record::BatchHeader;
 use engine::shard::{DamagedPart, FetchError, RepairError, Shard};
 use sim::faults::{CutAt, Side};
+use sim::joined;
 use sim::{SimDisk, World};
 
 use crate::damage::log::{
@@ -46,7 +47,7 @@ impl Copy {
         let shard = self.shard.clone();
         self.world.run_until(async move {
             let fetched = shard.read(key(), range.first, max_bytes, true).await.expect("a sound copy");
-            let bytes: Vec<u8> = fetched.slices.iter().flat_map(|slice| slice.to_vec()).collect();
+            let bytes = joined(&fetched.slices);
             let mut len = 0;
             while let Some(header) = BatchHeader::peek(&bytes[len..]).filter(|h| h.base_offset() < range.end)
             {
