@@ -69,6 +69,18 @@ pub(super) fn in_sequence(last: i32, next: i32) -> bool {
     next == last.wrapping_add(1).max(0)
 }
 
+/// The batch before those that a retry is compared with. No checkpoint has it, so it makes no entry another one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Preceding(Option<BatchMemo>);
+
+impl PartialEq for Preceding {
+    fn eq(&self, _: &Preceding) -> bool {
+        true
+    }
+}
+
+impl Eq for Preceding {}
+
 /// What is remembered of one producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerEntry {
@@ -77,6 +89,9 @@ pub struct ProducerEntry {
     /// Oldest first. Those of an older epoch recognise nothing any more; they are kept so that the
     /// state before the epoch's first batches is still known to a checkpoint.
     pub(super) batches: SmallVec<[BatchMemo; BATCHES_KEPT]>,
+    /// A leader that was cut off has as many batches that nobody else has as a producer may have in flight. Once they are cut,
+    /// this one says where the producer is: else any batch could be next, and no old retry were known again.
+    pub(super) preceding: Preceding,
     /// All of the current epoch was seen, from sequence 0 on: what is not above the last sequence is there.
     pub(super) is_whole: bool,
     /// There are batches of the current epoch, and none of them is remembered: any may be next.
@@ -95,6 +110,7 @@ impl ProducerEntry {
         ProducerEntry {
             epoch,
             batches: SmallVec::new(),
+            preceding: Preceding::default(),
             is_whole: false,
             is_forgotten: false,
             coordinator_epoch: NO_COORDINATOR_EPOCH,
@@ -144,7 +160,7 @@ impl ProducerEntry {
             self.is_whole = batch.first_sequence() == 0;
         }
         if self.batches.len() == BATCHES_KEPT {
-            self.batches.remove(0);
+            self.preceding = Preceding(Some(self.batches.remove(0)));
         }
         self.epoch = batch.epoch;
         self.last_timestamp = batch.timestamp;
@@ -165,7 +181,7 @@ impl ProducerEntry {
         (self.coordinator_epoch, self.marker) = (other.coordinator_epoch, other.marker);
         self.txn_first_offset = other.txn_first_offset;
         if self.last().is_none() {
-            self.batches = other.batches.clone();
+            (self.batches, self.preceding) = (other.batches.clone(), other.preceding);
             self.is_forgotten = other.is_forgotten;
         }
     }
@@ -204,7 +220,13 @@ impl ProducerEntry {
         entry.txn_first_offset = entry.txn_first_offset.filter(|first| *first < offset);
         let is_open = entry.txn_first_offset.is_some();
         entry.batches.retain(|batch| batch.last_offset < offset);
-        let is_less = entry.batches.len() < self.batches.len() || was_open && !is_open;
+        let has_fewer = entry.batches.len() < self.batches.len();
+        if has_fewer
+            && let Some(preceding) = entry.preceding.0.take().filter(|batch| batch.last_offset < offset)
+        {
+            entry.batches.insert(0, preceding);
+        }
+        let is_less = has_fewer || was_open && !is_open;
         if is_less {
             let batch = entry.batches.last().map(|last| (last.last_offset, last.epoch, last.timestamp));
             let marker = entry.marker.map(|last| (last.offset, last.epoch, last.timestamp));

@@ -364,6 +364,15 @@ mod tests {
     }
 
     #[test]
+    fn a_cut_of_all_that_a_producer_had_in_flight_does_not_forget_it() {
+        let numbered = |numbers: std::ops::Range<i32>| numbers.map(|i| batch(0, i, 1, i64::from(i)));
+        let mut cut = appended(&numbered(0..12).collect::<Vec<_>>()).snapshot_below(Offset(7));
+        assert_eq!(offer(&mut cut, batch(0, 12, 1, 7)), out_of_order(0, 6, 12), "it would leave a gap");
+        numbered(7..20).for_each(|next| assert_eq!(offer(&mut cut, next), Ok(Verdict::Append)));
+        assert_eq!(offer(&mut cut, batch(0, 8, 1, 20)), old(0, 8, 15));
+    }
+
+    #[test]
     fn sequences_wrap_after_the_largest() {
         let mut table =
             appended(&[batch(0, i32::MAX - 4, 3, 0), batch(0, i32::MAX - 1, 5, 3), batch(0, 3, 1, 8)]);
