@@ -17,10 +17,8 @@ pub struct Buf {
 impl Buf {
     /// A buffer whose every byte is `noise`, as recycled memory is full of something.
     pub(crate) fn new(credit: Credit, noise: u8) -> Buf {
-        // Zeroed and filled, not `vec![noise; n]`: an unoptimised build does that byte by byte.
-        let mut bytes = vec![0; credit.bytes()];
-        bytes.fill(noise);
-        Buf { bytes, credit }
+        // Not `vec![noise; n]`: an unoptimised build does that byte by byte.
+        Buf { bytes: [noise].repeat(credit.bytes()), credit }
     }
 }
 

@@ -5,6 +5,8 @@
 
 #![cfg(debug_assertions)]
 
+#[path = "it/allocator.rs"]
+mod allocator;
 #[path = "it/lies.rs"]
 mod lies;
 

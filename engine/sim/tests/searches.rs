@@ -3,6 +3,9 @@
 //! A seed that fails is printed: `cargo run --release -p sim -- --seed N` makes it small and tells it.
 //! They take minutes, so they run by name only: `cargo test --workspace --test searches`. `SIM_SEEDS=n` runs that many.
 
+#[path = "it/allocator.rs"]
+mod allocator;
+
 use sim::quorum;
 use sim::run::plan::Plan;
 use sim::run::search::{cores, search, stop_everywhere, try_plan};

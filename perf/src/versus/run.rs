@@ -279,13 +279,7 @@ mod tests {
 
     #[test]
     fn a_row_lacks_its_run_without_pinning_until_it_has_one() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let document = crate::versus::sample::write(dir.path(), |position, _| {
-            let mut run = crate::report::sample::run(7);
-            run.document.run_id = format!("run-{position}");
-            run
-        })
-        .expect("written");
+        let document = crate::versus::sample::document();
         let [mut row, skipped] = [0, 1].map(|index| document.rows[index].clone());
         let args = |line: &str| {
             let line = ["bench", "versus", "kafka"].into_iter().chain(line.split(' '));
@@ -312,8 +306,7 @@ mod tests {
     fn a_folder_of_another_machine_is_not_continued() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(earlier(dir.path()).is_none(), "a new folder");
-        let document = crate::versus::sample::write(dir.path(), |_, _| crate::report::sample::run(7));
-        let document = document.expect("a sample");
+        let document = crate::versus::sample::document();
         document::write(&dir.path().join("versus.json"), &document).expect("written");
         let here = document.machine.hardware_id;
         let earlier = earlier(dir.path());

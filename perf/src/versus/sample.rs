@@ -1,5 +1,5 @@
 //! Two made-up brokers in turns, the same each time: what the page is tested with, and how it can be looked
-//! at without an hour of measuring (`cargo run -p ringlog --example sample_report -- DIR`).
+//! at without an hour of measuring (`cargo run -p perf --example sample_report -- DIR`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +26,20 @@ const STEP_MS: u64 = 60_000;
 ///
 /// # Errors
 /// Files that cannot be written.
-pub fn write(dir: &Path, mut run: impl FnMut(u64, f64) -> Run) -> io::Result<Document> {
+pub fn write(dir: &Path, run: impl FnMut(u64, f64) -> Run) -> io::Result<Document> {
+    made_of(run, |made, folder| made.write(&dir.join(folder)).map(drop))
+}
+
+/// The document alone, of equal runs.
+#[cfg(test)]
+pub(super) fn document() -> Document {
+    made_of(|_, _| crate::report::sample::run(7), |_, _| Ok(())).expect("nothing is written")
+}
+
+fn made_of(
+    mut run: impl FnMut(u64, f64) -> Run,
+    keep: impl Fn(&Run, &str) -> io::Result<()>,
+) -> io::Result<Document> {
     let mut slots = Vec::new();
     let mut machine = None;
     for pair in 1..=PAIRS {
@@ -37,7 +50,7 @@ pub fn write(dir: &Path, mut run: impl FnMut(u64, f64) -> Run) -> io::Result<Doc
             let mut made = run(position, slowness);
             made.document.started_unix_ms += position * STEP_MS;
             let folder = format!("durable-tail/pair-{pair}-{}", side.word());
-            made.write(&dir.join(&folder))?;
+            keep(&made, &folder)?;
             let p99 = made.document.produce.response_us.and_then(|p| p.p99);
             let mb_per_s = made.document.throughput.mb_per_s / slowness.sqrt();
             slots.push(slot(pair, side, folder, mb_per_s, p99));

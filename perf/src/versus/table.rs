@@ -156,9 +156,7 @@ mod tests {
 
     #[test]
     fn a_rows_time_is_told_by_what_it_went_to() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let document = crate::versus::sample::write(dir.path(), |_, _| crate::report::sample::run(7));
-        let mut row = document.expect("a sample").rows[0].clone();
+        let mut row = crate::versus::sample::document().rows[0].clone();
         row.slots.truncate(2);
         let folder = std::mem::replace(&mut row.slots[0].folder, "another/01-ours".to_string());
         assert!(folder.starts_with(&row.name), "{folder}");
@@ -168,9 +166,7 @@ mod tests {
 
     #[test]
     fn brokers_that_lived_for_one_slot_are_named_too() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let document = crate::versus::sample::write(dir.path(), |_, _| crate::report::sample::run(7));
-        let mut document = document.expect("a sample");
+        let mut document = crate::versus::sample::document();
         document.brokers.clear();
         let text = markdown(&document);
         assert!(text.starts_with("| row | figure | Ringlog 0.1.0 | Sample 1.0 |"), "{text}");
@@ -178,9 +174,7 @@ mod tests {
 
     #[test]
     fn another_version_of_ours_is_not_taken_for_the_other_broker() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let document = crate::versus::sample::write(dir.path(), |_, _| crate::report::sample::run(7));
-        let mut document = document.expect("a sample");
+        let mut document = crate::versus::sample::document();
         let mut earlier = document.rows[0].clone();
         earlier.theirs = None;
         earlier.ours.broker = "Ringlog 0.0.9".to_string();
@@ -190,9 +184,7 @@ mod tests {
 
     #[test]
     fn a_second_load_of_ours_is_not_taken_for_the_other_brokers() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let document = crate::versus::sample::write(dir.path(), |_, _| crate::report::sample::run(7));
-        let mut row = document.expect("a sample").rows[0].clone();
+        let mut row = crate::versus::sample::document().rows[0].clone();
         let said = |row: &RowDocument| with_mode("1".to_string(), row, Side::Theirs, true);
         assert_eq!(said(&row), "1 (page-cache)");
         row.theirs = Some(row.ours.clone());

@@ -1,5 +1,6 @@
 //! The engine on simulated machines: one program, one module a subject.
 
+mod allocator;
 mod broken_checkpoint;
 mod broken_disk;
 mod clean_stop;
