@@ -359,7 +359,7 @@ mod tests {
         let (mut restarted, _) = ProducerTable::decode(&bytes).expect("it was just written");
         assert_eq!(offer(&mut restarted, batch(1, 1, 1, 50)), old(1, 1, 2), "also after a start");
         let mut cut = whole.snapshot_below(Offset(4));
-        assert_eq!(offer(&mut cut, batch(1, 1, 1, 50)), old(1, 1, 2));
+        assert_eq!(offer(&mut cut, batch(1, 0, 1, 50)), old(1, 0, 1));
         assert_eq!(offer(&mut cut, batch(1, 4, 1, 4)), Ok(Verdict::Append));
     }
 
@@ -413,7 +413,7 @@ mod tests {
             if (4..8).contains(&offset) {
                 assert_eq!(snapshot.get(PRODUCER).map(|e| e.epoch), Some(i16::from(offset > 4)));
             }
-            assert_eq!(snapshot.is_empty(), offset <= 3, "five are kept, the oldest at offset 3");
+            assert_eq!(snapshot.is_empty(), offset <= 2, "five are kept, and the one before at offset 2");
             batches[offset as usize..].iter().for_each(|b| snapshot.apply(&b.header()));
             assert_eq!(snapshot.check(&batch(1, 4, 1, 8).header()), Ok(Verdict::Append));
             assert_eq!(snapshot.check(&batches[7].header()), duplicate(7, 7));
