@@ -28,7 +28,8 @@ STEP_SECONDS = 5
 # Of each rule; the histories have the rest.
 SHOWN_MAX = 4
 # It shares few CPUs with three brokers.
-JAVA = ("java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+# Its counters lie in a file that is named by its process id, which two of these networks may share: it would say so on standard output.
+JAVA = ("java", "-XX:-UsePerfData", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 
 class Load:
@@ -109,8 +110,8 @@ class Round:
             Load("java", [*JAVA, "-cp", java.path(self.built), "Chaos"], self.scratch),
         ]
         for load in self.loads:
-            if load.hear() != "acknowledged":
-                raise RuntimeError(f"{load.name} ended with {load.process.wait()} before it was told to; see {load.errors.name}")
+            if (said := load.hear()) != "acknowledged":
+                raise RuntimeError(f"{load.name} ended, or said {said!r}, before anything was acknowledged; see {load.errors.name}")
 
     def suffer(self, faults, seconds):
         """Carries out the plan; gives (fault, began, ended) in the clock of the histories."""
