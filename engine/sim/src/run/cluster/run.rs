@@ -416,8 +416,10 @@ impl Run {
         }
     }
 
-    /// A broker is asked to stop, and does.
+    /// A broker is asked to stop, and does. One whose disk failed until now may say that.
     fn end(&mut self, broker: usize) {
+        let mut failed = false;
+        self.universe.machine(broker).faults(|faults| failed = faults.eio_ppm > 0);
         self.ail(broker, 0, 0);
         if let Some(node) = self.brokers.take(broker) {
             self.story.closes += 1;
@@ -427,7 +429,9 @@ impl Run {
                 node.hang_up();
                 ended
             });
-            if let Err(error) = ended {
+            if let Err(error) = ended
+                && !failed
+            {
                 self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0));
             }
         }
