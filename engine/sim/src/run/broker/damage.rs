@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use engine::base::PartitionKey;
 use engine::group::partition_of;
-use engine::log::{Cause, DamagedRange};
+use engine::log::DamagedRange;
 use engine::node::OFFSETS_TOPIC;
 use engine::shard::DamagedPart;
 use wire::ErrorCode;
@@ -92,10 +92,7 @@ impl Clients {
             partition.told(&format!("fences {} to {}: {}", range.first, range.end, range.cause.name()))
         });
         let most = INDEX_INTERVAL_BYTES_MAX + 2 * partition.largest();
-        // A damaged frame may have been all that told of a segment's deletion.
-        if range.cause != Cause::Missing || !self.may_have_lost(&partition.key) {
-            judge(&self.world, &partition.key, &range, most).map_err(|e| partition.told(&e))?;
-        }
+        judge(&self.world, &partition.key, &range, most).map_err(|e| partition.told(&e))?;
         partition.pass_over(range.end.0);
         Ok(Some(range.end.0))
     }

@@ -416,10 +416,8 @@ impl Run {
         }
     }
 
-    /// A broker is asked to stop, and does. One whose disk failed until now may say that.
+    /// A broker is asked to stop, and does.
     fn end(&mut self, broker: usize) {
-        let mut failed = false;
-        self.universe.machine(broker).faults(|faults| failed = faults.eio_ppm > 0);
         self.ail(broker, 0, 0);
         if let Some(node) = self.brokers.take(broker) {
             self.story.closes += 1;
@@ -429,9 +427,7 @@ impl Run {
                 node.hang_up();
                 ended
             });
-            if let Err(error) = ended
-                && !failed
-            {
+            if let Err(error) = ended {
                 self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0));
             }
         }
