@@ -26,12 +26,13 @@ wanted() { true; }
 beside() {
     set -m
     { chrt --idle --pid 0 "$BASHPID"; "$1"; } >"$told/beside" 2>&1 &
+    lane=$!
     set +m
 }
 
-# Waits for that, and prints what it has said.
+# Waits for that, and prints what it has said. Phases that it never came to must not read as passed.
 together() {
-    wait
+    wait "$lane" || echo "=== what ran beside FAILED: it ended with $?" >>"$told/failed"
     cat "$told/beside"
 }
 
