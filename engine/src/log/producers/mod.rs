@@ -1,7 +1,8 @@
 //! What a partition remembers of its idempotent producers (KIP-98), so that a retry is answered
 //! with the original offset instead of being appended twice.
 //!
-//! Per producer id: its epoch and its last five batches, as many as a producer may have in flight.
+//! Per producer id: its epoch and its last five batches, as many as a producer may have in flight;
+//! in memory the one before them too, for a cut of all five.
 //! Invariants: at most [`PRODUCERS_MAX`] entries and [`BATCHES_KEPT`] batches each, whose offsets
 //! rise; an entry's epoch is that of its newest batch or marker, if it has any.
 //!
