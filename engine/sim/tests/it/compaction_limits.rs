@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::base::Offset;
+use engine::base::{LeaderEpoch, Offset};
 use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
 use engine::shard::{Shard, ShardSettings};
@@ -185,4 +185,20 @@ async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
         assert_eq!(Some(*offset), last, "key {key}");
     }
     found
+}
+
+/// A round gave way to whoever wanted its partition at rest, and the next one took it again before he could: for ever.
+#[test]
+fn a_log_is_cut_while_it_is_compacted() {
+    on_filled(|world, shard| async move {
+        shard.set_cleaner(CleanerSettings { io_bytes_per_second: MIB, ..limits(true) });
+        world.sleep(LOOK).await;
+        assert!(moved(&shard) > 0 && shard.stats().compactions == 0, "a round is under way");
+        let (to, cutting) = (Offset(RECORDS - BATCH_RECORDS), shard.clone());
+        world.spawn(async move { cutting.cut(key(0), to, LeaderEpoch(1)).await.expect("it is cut") });
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, to);
+        world.sleep(Duration::from_secs(60)).await;
+        assert!(shard.stats().compactions > 0, "compaction comes again");
+    });
 }

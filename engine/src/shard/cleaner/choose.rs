@@ -10,7 +10,7 @@ use crate::io::Disk;
 use crate::log::Segments;
 use crate::log::cleaner::{CleanLimits, Cleanable, Facts, Throttle, cleanable, is_due};
 use crate::log::scan::{Damaged, Step, Walk};
-use crate::partition::hosted::Partition;
+use crate::partition::hosted::{Partition, Rest};
 use crate::record::HEADER_BYTES;
 use crate::shard::health::space::SpaceLevel;
 use crate::shard::reads::fetched::FetchError;
@@ -200,7 +200,8 @@ impl<D: Disk> Shard<D> {
 impl<D: Disk> Partition<D> {
     /// What of it may be compacted now; `None` if nothing may.
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
-        if self.fenced || self.offline || self.suspect {
+        // Whoever waits for it to rest looks at each tick: a round that gives way and begins again would always be first.
+        if self.fenced || self.offline || self.suspect || self.rest != Rest::None {
             return None;
         }
         let limits = CleanLimits::from(&*self.settings);
