@@ -209,6 +209,27 @@ fn a_relaxed_log_that_ends_below_its_log_start_goes_on_at_the_highest_there_was(
     }
 }
 
+/// Records were deleted up to an offset that a damaged frame kept the log from reaching: those before the damage were back.
+#[test]
+fn what_was_deleted_from_a_log_that_damage_ends_stays_deleted() {
+    let world = World::new(1);
+    world.run(|inner| async move {
+        let shard = open(&inner, Cleanup::Delete).await;
+        for _ in 0..5 {
+            append(&inner, &shard, durable(), 600).await;
+        }
+        let deleted =
+            shard.delete_records(&[DeleteRecords { key: durable(), before: Some(Offset(4)) }]).await;
+        assert_eq!(deleted, [Ok(Offset(4))]);
+    });
+    world.crash();
+    assert!(world.harm("cores/0/journal-00000000", 3, Harm::Bit));
+    let recovered = recovered(&world).expect("recovery");
+    assert_eq!(recovered.report.partitions_damaged, [durable()]);
+    let bounds = recovered.cores[0].bounds(durable()).expect("hosted");
+    assert_eq!((bounds.log_start, bounds.high_watermark), (Offset(2), Offset(2)));
+}
+
 /// A frame of the journal's file in use lay over the first one of another file. That one passed for the later file,
 /// and what came last in the right one was void.
 #[test]

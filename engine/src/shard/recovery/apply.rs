@@ -102,9 +102,12 @@ impl<D: Disk> Recovery<D> {
                 let start = self.starts.entry(place.key).or_default();
                 *start = place.base_offset.max(*start);
                 self.ended.insert(place.key);
-            } else if !partition.fenced {
+            } else {
+                partition.ends.raise_log_start(partition.head.end());
                 // It was visible up to there once: to go on below would give its offsets a second time.
-                fence(partition, sequence, &mut self.report);
+                if !partition.fenced {
+                    fence(partition, sequence, &mut self.report);
+                }
             }
             return;
         }
