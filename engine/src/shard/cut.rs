@@ -88,8 +88,8 @@ struct Kept {
 
 impl<D: Disk> Shard<D> {
     /// Ends a partition's log at `to`, where a batch begins, or the log starts or ends, on the word of its leader under `epoch`.
-    /// Epochs and high watermark are as they were there, producers as far as the batches that are remembered of each reach
-    /// back, and what is appended next goes on from it. Durable when this returns: do not drop it before.
+    /// Epochs, high watermark and producers are as they were there, and what is appended next
+    /// goes on from it. Durable when this returns: do not drop it before.
     ///
     /// A log that took nothing since its journal was damaged goes on too: its leader has what is missing.
     ///
@@ -124,11 +124,13 @@ impl<D: Disk> Shard<D> {
             if to == log_end && !partition.fenced {
                 return Ok(());
             }
-            partition.to_state()
+            PartitionState { producers: partition.producers.clone(), ..partition.to_state() }
         };
         let kept = if to == state.log_start { None } else { self.kept_below(key, to).await? };
-        let open_then = self.transactions_at(&state, to).await?;
-        self.end_at(&mut state, to, kept, open_then);
+        if !planted(Bug::ProducersNotCut) {
+            state.producers = self.producers_below(&state, to).await?;
+        }
+        self.end_at(&mut state, to, kept);
         self.put_state(slot, state, epoch, |base| base >= to).await?;
         tracing::info!(partition = %key, end = to.0, epoch = epoch.0, "a log was cut");
         Ok(())
@@ -209,38 +211,40 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// The producers at `to` as the log has them, where memory does not know which transactions were open there.
-    async fn transactions_at(
-        &self,
-        state: &PartitionState,
-        to: Offset,
-    ) -> Result<Option<ProducerTable>, CutError> {
-        let producers = &state.producers;
-        if !producers.has_transactions() || to >= producers.ends_known_from() || to <= state.log_start {
-            return Ok(None);
+    /// The producers as they were at `to`. Where memory does not reach so far back the log is read, from the last snapshot on.
+    async fn producers_below(&self, state: &PartitionState, to: Offset) -> Result<ProducerTable, CutError> {
+        let later = &state.producers;
+        let mut producers = later.snapshot_below(to);
+        let lacks_ends = later.has_transactions() && to < later.ends_known_from();
+        // Damage may hide the last batch of a producer, whose next one would be refused for ever: better that any may come.
+        let lost = if state.damages.is_empty() { later.lost_below(to) } else { Vec::new() };
+        if !lacks_ends && lost.is_empty() {
+            return Ok(producers);
         }
         let _reading = self.begin_reading().await;
         let base = state.segments.find(to).map_or(to, |segment| segment.base);
-        let known = self.producers_at(state.key, base, to).await;
-        known.map(Some).map_err(|error| not_found(error, to))
+        let read = match self.producers_at(state.key, base, to).await {
+            Ok(read) => read,
+            // Nothing is left that a transaction could hold back.
+            Err(error) if lacks_ends && to > state.log_start => return Err(not_found(error, to)),
+            Err(error) => {
+                tracing::warn!(partition = %state.key, %error, producers = lost.len(), "a cut forgets producers");
+                return Ok(producers);
+            }
+        };
+        if lacks_ends {
+            producers.adopt_transactions(&read);
+        }
+        lost.into_iter().for_each(|producer| producers.recall(producer, &read, later));
+        Ok(producers)
     }
 
     /// What is known of a partition as if its log had never gone beyond `to`.
-    fn end_at(
-        &self,
-        state: &mut PartitionState,
-        to: Offset,
-        kept: Option<Kept>,
-        open_then: Option<ProducerTable>,
-    ) {
+    fn end_at(&self, state: &mut PartitionState, to: Offset, kept: Option<Kept>) {
         let now = self.inner.now.get();
         state.generation += u32::from(!planted(Bug::CutWithoutGeneration));
         state.segments.cut(to, kept.as_ref().map(|kept| (&kept.index, kept.bytes)), now);
         state.epochs.truncate_from_end(to);
-        if !planted(Bug::ProducersNotCut) {
-            state.producers = state.producers.snapshot_below(to);
-            open_then.into_iter().for_each(|known| state.producers.adopt_transactions(known));
-        }
         if planted(Bug::TransactionsNotCut) {
             state.producers.forget_open();
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use engine::config::TopicSettings;
 use engine::io::FileName;
+use engine::log::producers::ProducerError;
 use engine::partition::Role;
 use engine::record::{BatchBuilder, BatchHeader, Codec, gap_batch};
 use engine::shard::{AppendError, CutError, DamagedPart, FetchError, Isolation, Place, Purpose, Shard};
@@ -124,6 +125,33 @@ fn a_log_goes_on_from_where_it_was_cut() {
             });
             assert!(!left, "cut at {cut}");
         }
+    }
+}
+
+/// What a producer is told whose batches before the `next` one are in the log, and no others.
+fn knows_the_producer_before(world: &World, shard: &Shard<SimDisk>, next: i64) {
+    let offer = |number| shard.append(world.now(), key(0), &batch(number, 0)).map(|told| told.base_offset);
+    let refused = |number| match offer(number) {
+        Err(AppendError::Producer(error)) => error,
+        other => panic!("batch {number} where {next} is next: {other:?}"),
+    };
+    assert!(matches!(refused(next + 1), ProducerError::OutOfOrder { .. }), "a gap behind {next}");
+    assert!(matches!(refused(0), ProducerError::Old { .. }), "an old retry before {next}");
+    assert_eq!(offer(next - 1), Ok(Offset((next - 1) * RECORDS)));
+    assert_eq!(offer(next), Ok(Offset(next * RECORDS)));
+}
+
+/// A cut of more batches than are remembered of a producer made the log forget it.
+#[test]
+fn a_producer_is_known_however_many_of_its_batches_are_cut() {
+    // The first segment ends near batch 90.
+    for cut in (86..96).chain([10, 200, 294, 295]) {
+        World::new(cut as u64).run(|w| async move {
+            let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+            fill(&w, &shard, 0..BATCHES, 0).await;
+            shard.cut(key(0), Offset(cut * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
+            knows_the_producer_before(&w, &shard, cut);
+        });
     }
 }
 

@@ -87,6 +87,7 @@ impl ProducerTable {
     /// The log is shown below `high_watermark`, and in its segments below `written`. Gives where the first transaction begins that is
     /// open, or whose end is not shown yet.
     pub fn settle(&mut self, high_watermark: Offset, written: Offset) -> Option<Offset> {
+        self.settle_batches(high_watermark, written);
         self.transactions.as_mut()?.settle(high_watermark, written)
     }
 
@@ -113,15 +114,15 @@ impl ProducerTable {
     }
 
     /// Takes over what another table says of its producers and their transactions. This one remembers more of their batches.
-    pub fn adopt_transactions(&mut self, known: ProducerTable) {
+    pub fn adopt_transactions(&mut self, known: &ProducerTable) {
         self.entries.retain(|producer, _| known.entries.contains_key(producer));
-        for (producer, theirs) in known.entries {
+        for (&producer, theirs) in &known.entries {
             match self.entries.get_mut(&producer) {
-                Some(ours) => ours.adopt(&theirs),
-                None => self.insert(producer, theirs),
+                Some(ours) => ours.adopt(theirs),
+                None => self.insert(producer, theirs.clone()),
             }
         }
-        self.transactions = known.transactions;
+        self.transactions.clone_from(&known.transactions);
     }
 
     /// As if no transaction was open.

@@ -69,18 +69,6 @@ pub(super) fn in_sequence(last: i32, next: i32) -> bool {
     next == last.wrapping_add(1).max(0)
 }
 
-/// The batch before those that a retry is compared with. No checkpoint has it, so it makes no entry another one.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Preceding(Option<BatchMemo>);
-
-impl PartialEq for Preceding {
-    fn eq(&self, _: &Preceding) -> bool {
-        true
-    }
-}
-
-impl Eq for Preceding {}
-
 /// What is remembered of one producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerEntry {
@@ -89,9 +77,6 @@ pub struct ProducerEntry {
     /// Oldest first. Those of an older epoch recognise nothing any more; they are kept so that the
     /// state before the epoch's first batches is still known to a checkpoint.
     pub(super) batches: SmallVec<[BatchMemo; BATCHES_KEPT]>,
-    /// A leader that was cut off has as many batches that nobody else has as a producer may have in flight. Once they are cut,
-    /// this one says where the producer is: else any batch could be next, and no old retry were known again.
-    pub(super) preceding: Preceding,
     /// All of the current epoch was seen, from sequence 0 on: what is not above the last sequence is there.
     pub(super) is_whole: bool,
     /// There are batches of the current epoch, and none of them is remembered: any may be next.
@@ -110,7 +95,6 @@ impl ProducerEntry {
         ProducerEntry {
             epoch,
             batches: SmallVec::new(),
-            preceding: Preceding::default(),
             is_whole: false,
             is_forgotten: false,
             coordinator_epoch: NO_COORDINATOR_EPOCH,
@@ -155,17 +139,17 @@ impl ProducerEntry {
         Some(if last < oldest.first_sequence() { oldest.base_offset() } else { holder.last_offset.plus(1) })
     }
 
-    pub(super) fn remember(&mut self, batch: BatchMemo) {
+    /// Gives the batch that made room for this one.
+    pub(super) fn remember(&mut self, batch: BatchMemo) -> Option<BatchMemo> {
         if self.epoch != batch.epoch || self.last().is_none() {
             self.is_whole = batch.first_sequence() == 0;
         }
-        if self.batches.len() == BATCHES_KEPT {
-            self.preceding = Preceding(Some(self.batches.remove(0)));
-        }
+        let oldest = (self.batches.len() == BATCHES_KEPT).then(|| self.batches.remove(0));
         self.epoch = batch.epoch;
         self.last_timestamp = batch.timestamp;
         self.is_forgotten = false;
         self.batches.push(batch);
+        oldest
     }
 
     /// Where the epoch's first batch is still remembered, all of it is known.
@@ -181,8 +165,7 @@ impl ProducerEntry {
         (self.coordinator_epoch, self.marker) = (other.coordinator_epoch, other.marker);
         self.txn_first_offset = other.txn_first_offset;
         if self.last().is_none() {
-            (self.batches, self.preceding) = (other.batches.clone(), other.preceding);
-            self.is_forgotten = other.is_forgotten;
+            (self.batches, self.is_forgotten) = (other.batches.clone(), other.is_forgotten);
         }
     }
 
@@ -205,8 +188,15 @@ impl ProducerEntry {
         self.marker = Some(marker);
     }
 
-    /// The entry as it was before everything at or above `offset`; `None` if it was not. `undone` is the first of its markers there.
-    pub(super) fn below(&self, offset: Offset, undone: Option<&Ended>) -> Option<ProducerEntry> {
+    /// The entry as it was before everything at or above `offset`; `None` if it was not. `undone` is the first of its markers there,
+    /// `displaced` are the batches that those there pushed out, oldest first.
+    pub(super) fn below(
+        &self,
+        offset: Offset,
+        undone: Option<&Ended>,
+        displaced: &[BatchMemo],
+    ) -> Option<ProducerEntry> {
+        let known = || displaced.iter().chain(&self.batches);
         let mut entry = self.clone();
         if let Some(Ended { first, before, .. }) = undone {
             if before.epoch < 0 {
@@ -219,13 +209,8 @@ impl ProducerEntry {
         let was_open = entry.txn_first_offset.is_some();
         entry.txn_first_offset = entry.txn_first_offset.filter(|first| *first < offset);
         let is_open = entry.txn_first_offset.is_some();
-        entry.batches.retain(|batch| batch.last_offset < offset);
-        let has_fewer = entry.batches.len() < self.batches.len();
-        if has_fewer
-            && let Some(preceding) = entry.preceding.0.take().filter(|batch| batch.last_offset < offset)
-        {
-            entry.batches.insert(0, preceding);
-        }
+        entry.batches = known().copied().filter(|batch| batch.last_offset < offset).collect();
+        let has_fewer = self.batches.last().is_some_and(|last| last.last_offset >= offset);
         let is_less = has_fewer || was_open && !is_open;
         if is_less {
             let batch = entry.batches.last().map(|last| (last.last_offset, last.epoch, last.timestamp));
@@ -244,7 +229,7 @@ impl ProducerEntry {
             entry.is_whole &= entry.epoch == self.epoch;
             entry.learn_whole();
             let is_first = |batch: &BatchMemo| batch.epoch == entry.epoch && batch.first_sequence() == 0;
-            entry.is_forgotten = entry.last().is_none() && !self.batches.iter().any(is_first);
+            entry.is_forgotten = entry.last().is_none() && !known().any(is_first);
         }
         Some(entry)
     }

@@ -254,7 +254,7 @@ mod tests {
             let batch = Batch { base, records: 10, producer, producer_epoch, sequence, ..Batch::default() };
             table.apply(&batch.header());
         }
-        table
+        table.snapshot_below(Offset(90))
     }
 
     #[test]

@@ -5,6 +5,7 @@ use rustc_hash::FxHashMap;
 use crate::base::{Offset, WallMs};
 use crate::record::BatchHeader;
 
+use super::displaced::{Displaced, Pushed};
 use super::entry::{BatchMemo, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
 use super::marker::Ended;
@@ -46,6 +47,8 @@ pub struct ProducerTable {
     evicted: u64,
     /// Of producers that are not among them: the epoch and the sequence that has to come first.
     refused: FxHashMap<i64, (i16, i32)>,
+    /// `None` where no producer has sent more batches than its entry holds.
+    displaced: Option<Box<Displaced>>,
     /// `None` where there never was any.
     pub(super) transactions: Option<Box<Transactions>>,
 }
@@ -168,8 +171,10 @@ impl ProducerTable {
     fn remember(&mut self, producer: i64, header: &BatchHeader) {
         let memo = BatchMemo::of(header);
         if let Some(entry) = self.entries.get_mut(&producer) {
-            if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset) {
-                entry.remember(memo);
+            if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
+                && let Some(batch) = entry.remember(memo)
+            {
+                self.displaced.get_or_insert_default().push(Pushed { producer, batch, by: memo.last_offset });
             }
             return;
         }
@@ -189,11 +194,66 @@ impl ProducerTable {
                 || u64::try_from(silent).is_ok_and(|ms| ms < expiration_ms)
                 || silent < 0
         });
+        self.forget_displaced();
         before - self.entries.len()
     }
 
-    /// The table as if batches at or above `offset` never were, as far as the remembered batches
-    /// reach back: what a checkpoint at `offset` stores. Applying the later batches again leads back here.
+    /// Nobody goes back below both offsets any more: see [`ProducerTable::settle`].
+    pub(crate) fn settle_batches(&mut self, high_watermark: Offset, written: Offset) {
+        self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
+    }
+
+    /// A producer that is forgotten and comes back has a gap behind the batches of its earlier time.
+    fn forget_displaced(&mut self) {
+        let entries = &self.entries;
+        self.displaced
+            .iter_mut()
+            .for_each(|displaced| displaced.retain(|producer| entries.contains_key(&producer)));
+    }
+
+    /// By producer, oldest first: the batches that those at or above `offset` pushed out.
+    fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMemo>> {
+        let mut batches: FxHashMap<i64, Vec<BatchMemo>> = FxHashMap::default();
+        for pushed in self.displaced.iter().flat_map(|displaced| displaced.from(offset)) {
+            batches.entry(pushed.producer).or_default().push(pushed.batch);
+        }
+        batches
+    }
+
+    /// The producers that may have batches below `offset`, none of which is remembered.
+    #[must_use]
+    pub fn lost_below(&self, offset: Offset) -> Vec<i64> {
+        let displaced = self.displaced_from(offset);
+        let is_lost = |(producer, entry): &(&i64, &ProducerEntry)| {
+            let oldest = displaced.get(producer).map_or(entry.batches.first(), |batches| batches.first());
+            oldest.is_some_and(|oldest| {
+                oldest.last_offset >= offset && (oldest.epoch, oldest.first_sequence()) != (0, 0)
+            })
+        };
+        self.entries.iter().filter(is_lost).map(|(producer, _)| *producer).collect()
+    }
+
+    /// Takes a producer from `read`, which is the log's word on it. `later` knew it before a cut.
+    pub fn recall(&mut self, producer: i64, read: &ProducerTable, later: &ProducerTable) {
+        let Some(mut entry) = read.get(producer).filter(|entry| entry.last().is_some()).cloned() else {
+            return;
+        };
+        // No snapshot says that.
+        entry.is_whole |=
+            later.get(producer).is_some_and(|later| later.is_whole && later.epoch == entry.epoch);
+        match self.entries.get_mut(&producer) {
+            Some(ours) if ours.epoch <= entry.epoch => {
+                (ours.epoch, ours.batches) = (entry.epoch, entry.batches);
+                (ours.is_whole, ours.is_forgotten) = (entry.is_whole, false);
+            }
+            Some(_) => {}
+            // A transaction that was open there has kept its producer.
+            None => self.insert(producer, ProducerEntry { txn_first_offset: None, ..entry }),
+        }
+    }
+
+    /// The table as if batches at or above `offset` never were: what a checkpoint at `offset` stores. Applying the later batches
+    /// again leads back here. Below what is [settled](ProducerTable::settle) it lacks those that are [lost](ProducerTable::lost_below).
     #[must_use]
     pub fn snapshot_below(&self, offset: Offset) -> ProducerTable {
         // The first marker of each producer that is not there yet: what it changed was so before it.
@@ -201,8 +261,10 @@ impl ProducerTable {
         for ended in self.transactions.iter().flat_map(|transactions| transactions.ended_from(offset)) {
             undone.entry(ended.producer).or_insert(ended);
         }
+        let displaced = self.displaced_from(offset);
         let below = |(&producer, entry): (&i64, &ProducerEntry)| {
-            Some((producer, entry.below(offset, undone.get(&producer).copied())?))
+            let displaced = displaced.get(&producer).map_or(&[][..], Vec::as_slice);
+            Some((producer, entry.below(offset, undone.get(&producer).copied(), displaced)?))
         };
         let entries: FxHashMap<i64, ProducerEntry> = self.entries.iter().filter_map(below).collect();
         let transactions = self.transactions.as_ref().map(|transactions| {
@@ -234,6 +296,7 @@ impl ProducerTable {
         for (_, producer) in &ages[..forgotten] {
             self.entries.remove(producer);
         }
+        self.forget_displaced();
         self.evicted += forgotten as u64;
         forgotten
     }
@@ -364,6 +427,20 @@ mod tests {
     }
 
     #[test]
+    fn batches_that_are_settled_are_let_go_and_their_producer_is_lost_below_them() {
+        let mut table = appended(&(0..300).map(|i| batch(0, i, 1, i64::from(i))).collect::<Vec<_>>());
+        let first_known =
+            |table: &ProducerTable| (1..300).find(|at| table.lost_below(Offset(*at)).is_empty());
+        table.settle(Offset(300), Offset(0));
+        assert_eq!(first_known(&table), Some(1), "a checkpoint may go back to what is written");
+        table.settle(Offset(0), Offset(300));
+        assert_eq!(first_known(&table), Some(168), "followers that stand still cost no more than 128");
+        table.settle(Offset(250), Offset(300));
+        assert_eq!(first_known(&table), Some(246));
+        assert!(table.snapshot_below(Offset(245)).is_empty());
+    }
+
+    #[test]
     fn a_cut_of_all_that_a_producer_had_in_flight_does_not_forget_it() {
         let numbered = |numbers: std::ops::Range<i32>| numbers.map(|i| batch(0, i, 1, i64::from(i)));
         let mut cut = appended(&numbered(0..12).collect::<Vec<_>>()).snapshot_below(Offset(7));
@@ -410,10 +487,7 @@ mod tests {
         let table = appended(&batches);
         for offset in 0..=8 {
             let mut snapshot = table.snapshot_below(Offset(offset));
-            if (4..8).contains(&offset) {
-                assert_eq!(snapshot.get(PRODUCER).map(|e| e.epoch), Some(i16::from(offset > 4)));
-            }
-            assert_eq!(snapshot.is_empty(), offset <= 2, "five are kept, and the one before at offset 2");
+            assert_eq!(snapshot.get(PRODUCER), appended(&batches[..offset as usize]).get(PRODUCER));
             batches[offset as usize..].iter().for_each(|b| snapshot.apply(&b.header()));
             assert_eq!(snapshot.check(&batch(1, 4, 1, 8).header()), Ok(Verdict::Append));
             assert_eq!(snapshot.check(&batches[7].header()), duplicate(7, 7));

@@ -151,11 +151,7 @@ proptest! {
         for at in 0..=log.len() {
             let (before, after) = log.split_at(at);
             let mut was = table.snapshot_below(Offset(at as i64));
-            // Batches that were forgotten since are not known again, and neither is a sequence.
-            let ends = |table: &ProducerTable| -> BTreeMap<i64, _> {
-                told(table).into_iter().map(|(id, (epoch, _, coordinator, first, marker))| (id, (epoch, coordinator, first, marker))).collect()
-            };
-            prop_assert_eq!(ends(&was), ends(&of(before)), "at {}", at);
+            prop_assert_eq!(told(&was), told(&of(before)), "at {}", at);
             let undecided = |table: &ProducerTable| table.clone().settle(Offset(at as i64), Offset(0));
             prop_assert_eq!(undecided(&was), undecided(&of(before)));
             let mut bytes = Vec::new();

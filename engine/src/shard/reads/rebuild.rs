@@ -88,6 +88,7 @@ impl<D: Disk> Shard<D> {
                 },
             };
             producers.apply_with(&found.header, end);
+            producers.settle_batches(to, to);
             walk.pass(&found);
         }
         Ok(())

@@ -1,0 +1,52 @@
+//! Batches that later ones have pushed out of their producers' entries, for as long as those later ones may be taken back.
+//!
+//! A checkpoint stores the producers as of the end of the segment, and a cut leaves them as of an offset above the high watermark.
+//! Either may lie any number of batches back.
+
+use std::collections::VecDeque;
+
+use super::entry::BatchMemo;
+use crate::base::Offset;
+
+/// So many are kept that only a cut can ask for. One that goes further back reads the log.
+const WRITTEN_MAX: usize = 128;
+
+/// A batch, and which one took its place.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Pushed {
+    pub(super) producer: i64,
+    pub(super) batch: BatchMemo,
+    /// The last offset of the later batch.
+    pub(super) by: Offset,
+}
+
+/// Ascending by [`Pushed::by`]. Those of a producer go on without a gap in its entry.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Displaced(VecDeque<Pushed>);
+
+impl Displaced {
+    pub(super) fn push(&mut self, pushed: Pushed) {
+        self.0.push_back(pushed);
+    }
+
+    /// The log is shown below `high_watermark`, and in its segments below `written`.
+    pub(super) fn settle(&mut self, high_watermark: Offset, written: Offset) {
+        while let Some(oldest) = self.0.front()
+            && oldest.by < written
+            && (oldest.by < high_watermark || self.0.len() > WRITTEN_MAX)
+        {
+            self.0.pop_front();
+        }
+    }
+
+    /// Those that batches at or above `offset` pushed out, oldest first.
+    pub(super) fn from(&self, offset: Offset) -> impl Iterator<Item = &Pushed> {
+        self.0.range(self.0.partition_point(|pushed| pushed.by < offset)..)
+    }
+
+    /// Keeps those of some producers, and no more memory than they need.
+    pub(super) fn retain(&mut self, is_known: impl Fn(i64) -> bool) {
+        self.0.retain(|pushed| is_known(pushed.producer));
+        self.0.shrink_to_fit();
+    }
+}
