@@ -127,7 +127,8 @@ impl SimDisk {
             Fate::Works
         };
         if fate != Fate::Works {
-            self.storage(|s| s.counters.faults += 1);
+            let now = self.world().now().mono;
+            self.storage(|s| (s.counters.faults, s.counters.last_fault) = (s.counters.faults + 1, Some(now)));
         }
         fate
     }

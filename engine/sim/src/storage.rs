@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use engine::base::Instant;
 use engine::io::{BLOCK, DirEntry, FileName, Open};
 
 use crate::inode::{Harm, InodeRef, Luck, UnderWay};
@@ -54,6 +55,8 @@ pub struct Counters {
     pub names_lost: u64,
     /// Operations that failed because a fault said so.
     pub faults: u64,
+    /// When the last of them began.
+    pub last_fault: Option<Instant>,
     /// Segment files opened.
     pub segments_opened: u64,
     /// Segment files that are open now …

@@ -119,11 +119,19 @@ impl Brokers {
         Some((leader.0 as usize - 1, state.leader_epoch.0))
     }
 
+    /// A partition as the newest metadata have it.
+    fn state(&self, partition: &Partition) -> Option<PartitionState> {
+        self.newest()?.topic(&partition.topic)?.partitions.get(partition.index as usize).cloned()
+    }
+
     /// Whether a partition had an unclean election.
     pub(super) fn has_lost(&self, partition: &Partition) -> bool {
-        let (image, index) = (self.newest(), partition.index as usize);
-        let state = image.as_ref().and_then(|image| image.topic(&partition.topic)?.partitions.get(index));
-        state.is_some_and(|state| state.unclean_epoch.is_some())
+        self.state(partition).is_some_and(|state| state.unclean_epoch.is_some())
+    }
+
+    /// Its newest leader epoch; −1 while nobody serves.
+    pub(super) fn leader_epoch(&self, partition: &Partition) -> i32 {
+        self.state(partition).map_or(-1, |state| state.leader_epoch.0)
     }
 
     /// The newest unclean election that the leader of a partition knew of when it said something, at least.

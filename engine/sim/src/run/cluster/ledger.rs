@@ -58,15 +58,15 @@ pub(super) type Since = i32;
 #[derive(Default)]
 pub(super) struct Ledger {
     sent: BTreeMap<u64, Sent>,
-    /// By their first offsets, and by what the leader knew who acknowledged them.
-    acknowledged: BTreeMap<(i64, Since), u64>,
+    /// By their first offsets, and by what the leader knew who acknowledged them; with his leader epoch, or a later one.
+    acknowledged: BTreeMap<(i64, Since), (u64, i32)>,
     /// Their producers were told that they are there, and not where.
     kept: BTreeSet<u64>,
     /// By their first offsets and epochs.
     seen: BTreeMap<(i64, i32), Batch>,
-    /// Unclean elections by leader epoch, and where the log of each new leader ended. What was acknowledged or seen behind that before may
-    /// be gone, and nothing else.
-    pub(super) losses: BTreeMap<i32, i64>,
+    /// Unclean elections by leader epoch, and under which epoch and where the log of each new leader ended. What was acknowledged or
+    /// seen before, behind that or under a later epoch, may be gone, and nothing else.
+    pub(super) losses: BTreeMap<i32, (i32, i64)>,
     /// Somebody wanted the records below it deleted.
     pub(super) deleted: i64,
     /// Somebody was told that they are.
@@ -103,14 +103,22 @@ impl Ledger {
     }
 
     /// All in-sync replicas have it there. Whether that was known.
-    pub(super) fn acknowledge(&mut self, batch: &[u8], first: i64, since: Since) -> Result<bool, String> {
+    pub(super) fn acknowledge(
+        &mut self,
+        batch: &[u8],
+        first: i64,
+        since: Since,
+        epoch: i32,
+    ) -> Result<bool, String> {
         let content = content(batch);
-        let before = self.acknowledged.insert((first, since), content);
-        if before.is_some_and(|other| other != content) {
+        let before = self.acknowledged.get(&(first, since)).copied();
+        self.acknowledged.entry((first, since)).or_insert((content, epoch));
+        if before.is_some_and(|(other, _)| other != content) {
             return Err(format!("two batches are acknowledged at {first}"));
         }
-        let elsewhere =
-            |(at, other): (&(i64, Since), &u64)| *other == content && at.0 != first && at.1 == since;
+        let elsewhere = |(at, (other, _)): (&(i64, Since), &(u64, i32))| {
+            *other == content && at.0 != first && at.1 == since
+        };
         match self.acknowledged.iter().find(|known| elsewhere(*known)) {
             Some(((at, _), _)) => Err(format!("a batch is acknowledged at {at} and at {first}")),
             None => Ok(before.is_some()),
@@ -120,7 +128,7 @@ impl Ledger {
     /// Whether its producer was told where it stands.
     pub(super) fn is_acknowledged(&self, batch: &[u8]) -> bool {
         let content = content(batch);
-        self.acknowledged.values().any(|other| *other == content)
+        self.acknowledged.values().any(|(other, _)| *other == content)
     }
 
     /// All in-sync replicas have it somewhere.
@@ -141,9 +149,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether what stood at an offset may be gone: a leader was elected later that did not have it.
-    fn may_be_gone(&self, first: i64, since: Since) -> bool {
-        self.losses.range(since + 1..).any(|(_, end)| first >= *end)
+    /// Whether what stood at an offset under a leader epoch may be gone: a leader was elected later that did not have it. One
+    /// that never heard of that epoch may have had something else there.
+    fn may_be_gone(&self, first: i64, since: Since, epoch: i32) -> bool {
+        self.losses.range(since + 1..).any(|(_, (last, end))| first >= *end || epoch > *last)
     }
 
     /// Somebody wants some of what consumers saw deleted, up to there.
@@ -188,8 +197,8 @@ impl Ledger {
             }
         }
         // What reaches over the log start is there, or not.
-        for (&(first, since), content) in self.acknowledged.range((start, Since::MIN)..) {
-            if self.may_be_gone(first, since) {
+        for (&(first, since), (content, epoch)) in self.acknowledged.range((start, Since::MIN)..) {
+            if self.may_be_gone(first, since, *epoch) {
                 continue;
             }
             let first = &first;
@@ -204,7 +213,7 @@ impl Ledger {
             return Err(format!("{:?} is not there, as its producer was told", self.sent[gone]));
         }
         for ((first, epoch), batch) in self.seen.range((start, i32::MIN)..) {
-            if places.get(first) != Some(batch) && !self.may_be_gone(*first, *epoch) {
+            if places.get(first) != Some(batch) && !self.may_be_gone(*first, *epoch, *epoch) {
                 return Err(format!("a consumer saw {batch:?}, there is {:?}", places.get(first)));
             }
         }

@@ -63,7 +63,7 @@ pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
     if losses.contains_key(&epoch.0) {
         return 0;
     }
-    losses.insert(epoch.0, ended.end.0);
+    losses.insert(epoch.0, (ended.epoch.0, ended.end.0));
     1
 }
 

@@ -197,8 +197,9 @@ impl Producer {
                     // What only its leader had may go with it.
                     if self.acks == -1 {
                         let since = brokers.known_losses(leader, &self.partition);
+                        let epoch = brokers.leader_epoch(&self.partition);
                         let mut ledger = self.partition.ledger.borrow_mut();
-                        let is_known = ledger.acknowledge(batch, first, since)?;
+                        let is_known = ledger.acknowledge(batch, first, since, epoch)?;
                         drop(ledger);
                         brokers.duplicates.set(brokers.duplicates.get() + u64::from(is_known));
                         check_shown(brokers, &self.partition)?;

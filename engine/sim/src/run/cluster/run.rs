@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::base::NodeId;
+use engine::io::DiskFault;
 use engine::metadata::Image;
 use engine::node::PeerSetup;
 use engine::peer::Secret;
@@ -43,6 +44,9 @@ const CORES_MAX: u64 = 3;
 
 /// A follower that does not hear its leader is out of sync by then.
 const OUT_OF_SYNC: Duration = Duration::from_secs(7);
+
+/// A broker tries again after a second what its disk has failed to do, and has done it by then.
+const TRIED_AGAIN: Duration = Duration::from_secs(2);
 
 /// The machine of the clients.
 const CLIENTS: usize = BROKERS;
@@ -416,9 +420,12 @@ impl Run {
         }
     }
 
-    /// A broker is asked to stop, and does.
+    /// A broker is asked to stop, and does. It may tell of an error that its disk has given it a moment ago, and of no other.
     fn end(&mut self, broker: usize) {
         self.ail(broker, 0, 0);
+        let machine = self.universe.machine(broker);
+        let has_failed =
+            machine.counters().last_fault.is_some_and(|at| machine.now().mono.since(at) < TRIED_AGAIN);
         if let Some(node) = self.brokers.take(broker) {
             self.story.closes += 1;
             let ended = self.universe.run_until(broker, async move {
@@ -427,7 +434,9 @@ impl Run {
                 node.hang_up();
                 ended
             });
-            if let Err(error) = ended {
+            if let Err(error) = ended
+                && !(has_failed && error.fault == DiskFault::Io)
+            {
                 self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0));
             }
         }
