@@ -35,3 +35,10 @@ fn the_same_seed_is_the_same_quorum() {
 fn the_same_seed_is_the_same_cluster() {
     hold_and_repeat(3, cluster::plan::Plan::of);
 }
+
+/// It took its own failure to write for the proof that nobody had taken over, and had a transaction aborted that was in order.
+#[test]
+fn a_coordinator_that_is_cut_off_does_not_deny_what_its_successor_has_let_in() {
+    let outcome = run(&cluster::plan::Plan::of(1968), Some(&"0-1".parse().expect("acts")), false);
+    assert_eq!((outcome.failure, outcome.story.isolated), (None, 1));
+}

@@ -176,7 +176,11 @@ impl<R: Runtime> Core<R> {
                 // Another coordinator may have taken over, and know better.
                 let ask = Ask { transactional_id: id.clone(), what: What::Attest };
                 match self.transact(ask).await {
-                    Ok(_) | Err(Refusal::Transaction(_)) => is_certain = true,
+                    // Other errors say that it could not write down what it knows.
+                    Ok(_)
+                    | Err(Refusal::Transaction(
+                        TransactionError::InvalidProducerIdMapping | TransactionError::InvalidRequest,
+                    )) => is_certain = true,
                     Err(refusal) => return Err(refusal),
                 }
                 continue;
