@@ -177,7 +177,14 @@ mod tests {
     #[test]
     fn every_floor_is_measured_in_every_pass_and_nothing_is_left_behind() {
         let dir = on_a_disk();
-        let budget = Budget { space_bytes: 8 << 20, ..Budget::quick() };
+        let brief = std::time::Duration::from_millis(30);
+        let budget = Budget {
+            throughput: brief,
+            latency: brief,
+            at_rate: brief,
+            space_bytes: 8 << 20,
+            ..Budget::quick()
+        };
         let specs = all(2_000.0, 1_024);
         assert_eq!(disk_bytes(&specs, budget, 2), (2 * 6 + 1) * (8 << 20));
         let mut session =

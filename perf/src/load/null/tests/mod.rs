@@ -284,7 +284,9 @@ fn a_warm_up_by_rule_ends_when_windows_agree_and_leaves_the_window_whole() {
     assert_eq!((warm_up.end, warm_up.untouched), (WarmEnd::Agreed, 0));
     assert!(warm_up.windows.len() >= 2 && warm_up.length >= window * 2, "{warm_up:?}");
     assert_eq!(outcome.measured.wall, plan.duration);
-    plan.topic = "another".to_string();
+    // It has one log whatever the topic, and a second run would wait for records of its own where the first one's are.
+    let broker = NullBroker::start(false).expect("a socket");
+    plan.brokers = vec![broker.address()];
     plan.warm_rule = rule(0.0, window);
     let outcome = run(&plan, &AtomicBool::new(false), &mut |_| {}).expect("a run");
     assert_eq!(outcome.warm_up.expect("a rule").end, WarmEnd::Time);
