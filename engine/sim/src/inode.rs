@@ -52,7 +52,8 @@ pub(crate) struct Content {
 impl Content {
     fn of(mut bytes: Vec<u8>) -> Content {
         let len = bytes.len();
-        bytes.resize(len.next_multiple_of(BLOCK), 0);
+        // Not `resize`, which a build for tests does byte by byte.
+        bytes.extend_from_slice(&Page::Zero.bytes()[..len.next_multiple_of(BLOCK) - len]);
         let mut content = Content::default();
         content.write(0, &Rc::new(bytes));
         content.len = len;

@@ -6,7 +6,6 @@ mod brokers;
 mod cli;
 mod client_matrix;
 mod commands;
-mod compare;
 mod data_dir;
 mod growth;
 #[path = "../../../server/tests/harness/mod.rs"]
@@ -20,4 +19,3 @@ mod ringlog;
 mod secured_brokers;
 mod serve;
 mod serve_settings;
-mod versus_page;

@@ -1,0 +1,12 @@
+//! Clusters of whole simulated brokers, a script each. They run by name only: `cargo test --workspace --test clusters`.
+
+#[path = "../it/allocator.rs"]
+mod allocator;
+mod clients;
+mod cluster;
+mod follower_reads;
+mod join;
+mod reassign;
+mod replication;
+mod unclean;
+mod voters;
