@@ -391,7 +391,11 @@ impl<D: Disk> Shard<D> {
                 };
                 let len = self.inner.disk.len(&file).await?;
                 let last = FileTail::<E>::last_group(len);
-                FileTail::of_file(len, &read(last, (len - last) as usize).await)
+                let bytes = read(last, (len - last) as usize).await;
+                if (bytes.len() as u64) < len - last {
+                    return Ok(None);
+                }
+                FileTail::of_file(len, &bytes)
             }
         };
         while let Err((at, bytes)) = tail.cut(source.base, to) {

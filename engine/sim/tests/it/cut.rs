@@ -155,6 +155,21 @@ fn a_producer_is_known_however_many_of_its_batches_are_cut() {
     }
 }
 
+/// An index that could not be read was taken for an empty one: the segment's largest timestamp was forgotten.
+#[test]
+fn a_cut_does_without_an_index_that_cannot_be_read() {
+    World::new(1).run(|w| async move {
+        let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+        fill(&w, &shard, 0..BATCHES, 0).await;
+        let index = FileName::partition_dir(key(0)).join("00000000000000000000.timeindex");
+        w.faults(|faults| drop(faults.bad_blocks.insert(index, [0].into())));
+        // The last batch that stays is one of those that are behind in time.
+        shard.cut(key(0), Offset(48 * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
+        let found = shard.max_timestamp(key(0)).await.expect("readable");
+        assert_eq!(found.map(|found| found.timestamp), Some(time(46)));
+    });
+}
+
 #[test]
 fn who_stands_behind_a_cut_is_told() {
     let world = World::new(1);

@@ -77,7 +77,8 @@ impl<D: Disk> Shard<D> {
         while let Some(found) =
             self.find_batch(&source, &mut walk, |found| found.header.producer_id() >= 0).await?
         {
-            if found.header.base_offset() >= to {
+            // A log start may divide a batch, and a cut there takes all of it.
+            if found.header.last_offset() >= to {
                 break;
             }
             let end = match found.header.attributes().is_control() {
