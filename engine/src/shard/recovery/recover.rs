@@ -141,7 +141,10 @@ impl<D: Disk> Recovery<D> {
                     self.report.frames += 1;
                     let chunks = self.hold(bytes, proven).await?;
                     for entry in view.entries() {
-                        entry.ends().iter().for_each(|end| self.hear_of_end(core, sequence, end));
+                        // They are of the frame before. A checkpoint that covers it knows better: a partition may have come and gone.
+                        if sequence > included + 1 {
+                            entry.ends().iter().for_each(|end| self.hear_of_end(core, sequence, end));
+                        }
                         entry.shown().iter().for_each(|shown| self.hear_of_shown(shown));
                         if proven || self.is_whole(core, &entry).await? {
                             self.apply(core, sequence, &entry, &chunks);
