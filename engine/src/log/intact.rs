@@ -19,6 +19,8 @@ use crate::record::{BatchHeader, CRC_FROM};
 pub struct Expectation<'a> {
     /// The offset that the first batch begins with; the next ones follow it.
     pub next: Offset,
+    /// No batch reaches beyond it: where offsets may be missing, nothing else tells those of a later segment.
+    pub below: Offset,
     /// Offsets may be missing between batches: compaction takes records out.
     pub gaps: bool,
     /// The epoch under which each offset was written.
@@ -103,7 +105,7 @@ pub fn header_flaw(header: &BatchHeader, expectation: Expectation<'_>) -> Option
     let begins = base == next || (expectation.gaps && base > next);
     // An epoch that was forgotten, with retention or for their number, is not judged.
     let epoch = expectation.epochs.epoch_of(base).is_none_or(|epoch| epoch == header.leader_epoch());
-    (!begins || !epoch).then_some(Cause::Misplaced)
+    (!begins || !epoch || header.last_offset() >= expectation.below).then_some(Cause::Misplaced)
 }
 
 /// The CRC-32C of the part `start..start + bytes` of what lies in consecutive slices.
@@ -155,7 +157,7 @@ mod tests {
 
     fn checked(bytes: &[u8], cut: usize, gaps: bool) -> Checked {
         let slices: Vec<&[u8]> = bytes.chunks(cut).collect();
-        let expectation = Expectation { next: Offset(100), gaps, epochs: &epochs() };
+        let expectation = Expectation { next: Offset(100), below: Offset(200), gaps, epochs: &epochs() };
         check(&slices, 0, bytes.len() as u64, usize::MAX, expectation)
     }
 
@@ -213,7 +215,8 @@ mod tests {
     fn limits_and_missing_bytes_end_the_check() {
         let bytes = segment(3);
         let each = bytes.len() / 3;
-        let expectation = Expectation { next: Offset(100), gaps: false, epochs: &epochs() };
+        let expectation =
+            Expectation { next: Offset(100), below: Offset(200), gaps: false, epochs: &epochs() };
         let of = |there: usize, limit| check(&[&bytes[..there]], 0, bytes.len() as u64, limit, expectation);
         assert_eq!(of(bytes.len(), 2 * each + 5).bytes, 2 * each);
         assert_eq!(of(bytes.len(), 2 * each + 5).stop, Stop::End);

@@ -130,7 +130,8 @@ impl<D: Disk> Shard<D> {
         }
         let Some(slices) = self.try_blocks(source, at, between).await? else { return Ok(None) };
         let partition = self.hosted(source.key)?;
-        let expectation = Expectation { next, gaps: false, epochs: &partition.epochs };
+        let expectation =
+            Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
         let checked = intact::check(&slices, at, end.0, between, expectation);
         Ok((checked.bytes == between && checked.next == end.1).then_some((at, next)))
     }
@@ -155,7 +156,8 @@ impl<D: Disk> Shard<D> {
         let Some(slices) = self.try_blocks(source, position, found.bytes).await? else { return Ok(None) };
         let partition = self.hosted(source.key)?;
         let base = found.header.base_offset();
-        let expectation = Expectation { next: base, gaps: false, epochs: &partition.epochs };
+        let expectation =
+            Expectation { next: base, below: source.end_offset, gaps: false, epochs: &partition.epochs };
         let checked = intact::check(&slices, position, source.end, found.bytes, expectation);
         Ok((checked.bytes == found.bytes).then_some(base))
     }

@@ -343,7 +343,8 @@ impl<D: Disk> Shard<D> {
         next: Offset,
     ) -> Result<Checked, FetchError> {
         let partition = self.hosted(source.key)?;
-        let expectation = Expectation { next, gaps: partition.gaps, epochs: &partition.epochs };
+        let expectation =
+            Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
         Ok(intact::check(slices, position, source.end, usize::MAX, expectation))
     }
 }

@@ -118,7 +118,8 @@ impl<D: Disk> Shard<D> {
         let next = found.header.base_offset();
         let holds = {
             let partition = self.hosted(source.key)?;
-            let expectation = Expectation { next, gaps: false, epochs: &partition.epochs };
+            let expectation =
+                Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
             intact::check(&slices, found.position, source.end, found.bytes, expectation).bytes == found.bytes
         };
         if holds {
@@ -149,7 +150,8 @@ impl<D: Disk> Shard<D> {
         next: Offset,
     ) -> Result<Option<Cause>, FetchError> {
         let partition = self.hosted(source.key)?;
-        let expectation = Expectation { next, gaps: partition.gaps, epochs: &partition.epochs };
+        let expectation =
+            Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
         Ok(intact::header_flaw(header, expectation))
     }
 }

@@ -163,6 +163,7 @@ impl<D: Disk> Shard<D> {
                 Hot::Cold(bounds) => bounds,
             };
             let budget = Budget { max_bytes, at_least_one, below: reader.end(&bounds) };
+            let revision = self.hosted(key)?.revision;
             let read = self.steady(key, async || self.read_cold(key, next, budget).await).await;
             // Retention may have dropped the segment meanwhile, and its file may hold another
             // partition's batches by now: what was read counts only if the start is still below it.
@@ -173,6 +174,11 @@ impl<D: Disk> Shard<D> {
             // Or it was cut, and may have grown again.
             if from < now.log_start || from > now.high_watermark {
                 return Err(FetchError::OutOfRange(now));
+            }
+            // What the reader was allowed to see is of the log before then: a batch may reach over that bound now.
+            if self.hosted(key)?.revision != revision {
+                next = from;
+                continue;
             }
             match read? {
                 Cold::Batches { slices, bytes, next, full } => {
@@ -388,7 +394,8 @@ impl<D: Disk> Shard<D> {
         bytes: usize,
     ) -> Result<Checked, FetchError> {
         let partition = self.hosted(key)?;
-        let expectation = Expectation { next, gaps: partition.gaps, epochs: &partition.epochs };
+        let expectation =
+            Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
         Ok(intact::check(slices, start, source.end, bytes, expectation))
     }
 
