@@ -213,7 +213,10 @@ impl Ledger {
 
     /// The log, which starts here now, is about to be cut.
     pub(crate) fn begin_cut(&mut self, log_start: Offset, to: i64) -> Result<(), String> {
+        // Retention may be raising it by settings that count no more.
+        let least = (self.retention_bytes, self.retention_ms);
         self.starts_at(log_start)?;
+        (self.retention_bytes, self.retention_ms) = least;
         self.cutting = Some(to);
         // Who asked for all that is visible may be given less.
         self.all_asked = self.all_asked.map(|from| from.min(to));

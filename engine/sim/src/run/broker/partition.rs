@@ -120,6 +120,11 @@ impl Partition {
         self.sent.borrow_mut().insert(batch[KEPT_FROM..].to_vec(), sent);
     }
 
+    /// Whether anybody was told where a batch stands.
+    pub(super) fn has_placed(&self, batch: &[u8]) -> bool {
+        self.sent.borrow().get(&batch[KEPT_FROM..]).is_some_and(|sent| sent.base.is_some())
+    }
+
     /// Its producer was told where it stands.
     pub(super) fn acknowledge(&self, batch: &[u8], base: i64) -> Finding {
         self.ledger.borrow_mut().acknowledge(Offset(base));

@@ -184,7 +184,10 @@ impl Producer {
             if is_refused {
                 clients.world.sleep(AGAIN).await;
             } else if self.is_idempotent && random.within(0..4) == 0 {
-                self.send_again(clients, connection, requests.last().expect("there is one")).await?;
+                let mut last = requests.last().expect("there is one").clone();
+                // What came too late is not known.
+                last.retain(|(partition, batch)| partition.has_placed(batch));
+                self.send_again(clients, connection, &last).await?;
             }
         }
         Ok(())

@@ -51,6 +51,8 @@ pub(super) struct Transactor {
     wanted: Cell<u64>,
     changed: Signal,
     is_busy: Cell<bool>,
+    /// It gave up on an InitProducerId when it last began. That may be carried out behind the one that was answered, and fences it then.
+    may_be_fenced: Cell<bool>,
     /// The newest leader epoch of each partition that it was told of: it goes back to no older leader.
     epochs: [Cell<i32>; PARTITIONS as usize],
 }
@@ -68,7 +70,7 @@ impl Transactor {
     pub(super) fn new(number: usize, history: Rc<History>) -> Transactor {
         let (wanted, changed, is_busy) = (Cell::new(0), Signal::new(), Cell::new(false));
         let (id, epochs) = (format!("transactor-{number}"), Default::default());
-        Transactor { number, id, history, wanted, changed, is_busy, epochs }
+        Transactor { number, id, history, wanted, changed, is_busy, may_be_fenced: Cell::new(false), epochs }
     }
 
     /// Each end gives it another epoch, and what it writes to is part of its transaction by that.
@@ -100,7 +102,10 @@ impl Transactor {
         loop {
             // Who gave up does not know what it has left open.
             let Some(producer) = known.take() else {
-                known = self.begin(brokers, random).await?;
+                self.may_be_fenced.set(false);
+                while known.is_none() {
+                    known = self.begin(brokers, random).await?;
+                }
                 continue;
             };
             let changed = self.changed.wait();
@@ -254,6 +259,7 @@ impl Transactor {
             };
             match self.ask_one(brokers, leader, (version, &request), told, random).await {
                 Some((ErrorCode::None | ErrorCode::DuplicateSequenceNumber, ())) => return Ok(Some(())),
+                Some((code, ())) if self.has_fenced_itself(code) => return Ok(None),
                 Some((code, ())) if !code.is_retriable() => return Err(format!("Produce: {code:?}")),
                 _ => self.rest(brokers, random).await,
             }
@@ -352,6 +358,7 @@ impl Transactor {
             let at = coordinator(brokers, place, random).await;
             match self.ask_one(brokers, at, request, &told, random).await {
                 Some((ErrorCode::None, told)) => return Ok(Some(told)),
+                Some((code, _)) if self.has_fenced_itself(code) => return Ok(None),
                 Some((code, _)) if !may_ask_again(code) => return Err(format!("{:?}: {code:?}", M::KEY)),
                 _ => self.rest(brokers, random).await,
             }
@@ -370,7 +377,15 @@ impl Transactor {
         let mut connection = brokers.connect(at?, random)?;
         let body = brokers.call(&mut connection, version, request).await;
         connection.close();
+        if body.is_none() && M::KEY == init_producer_id::Request::KEY {
+            self.may_be_fenced.set(true);
+        }
         told(&body?)
+    }
+
+    fn has_fenced_itself(&self, code: ErrorCode) -> bool {
+        self.may_be_fenced.get()
+            && matches!(code, ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)
     }
 
     async fn rest(&self, brokers: &Brokers, random: &mut Random) {
