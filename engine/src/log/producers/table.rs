@@ -421,8 +421,9 @@ mod tests {
         whole.encode(&mut bytes);
         let (mut restarted, _) = ProducerTable::decode(&bytes).expect("it was just written");
         assert_eq!(offer(&mut restarted, batch(1, 1, 1, 50)), old(1, 1, 2), "also after a start");
-        let mut cut = whole.snapshot_below(Offset(4));
-        assert_eq!(offer(&mut cut, batch(1, 0, 1, 50)), old(1, 0, 1));
+        assert_eq!(offer(&mut whole.snapshot_below(Offset(4)), batch(1, 0, 1, 50)), duplicate(0, 0));
+        let mut cut = restarted.snapshot_below(Offset(4));
+        assert_eq!(offer(&mut cut, batch(1, 0, 1, 50)), old(1, 0, 2));
         assert_eq!(offer(&mut cut, batch(1, 4, 1, 4)), Ok(Verdict::Append));
     }
 
