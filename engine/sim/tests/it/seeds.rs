@@ -58,6 +58,13 @@ fn a_read_that_a_cut_overtakes_begins_again() {
     assert_eq!(run(&Plan::of(26_643), Some(&acts), false).failure, None);
 }
 
+/// A broker was killed while its journal moved. A later start could not read the new file's header, and what it had called void was back.
+#[test]
+fn void_frames_stay_void_without_the_header_that_said_so() {
+    let acts = "0-22,24,28-33,34!".parse().expect("acts");
+    assert_eq!(run(&Plan::rough(1_058_433), Some(&acts), false).failure, None);
+}
+
 /// It took its own failure to write for the proof that nobody had taken over, and had a transaction aborted that was in order.
 #[test]
 fn a_coordinator_that_is_cut_off_does_not_deny_what_its_successor_has_let_in() {

@@ -94,9 +94,10 @@ impl<D: Disk> Recovery<D> {
             leaving.entry(*before).or_default().push(partition.to_state());
             partition.generation += 1;
         }
-        // A file that is kept aside takes the word along that frames of the files before it are void. They have
-        // numbers below these: each lies in a file whose first number was seen.
-        let void = if self.damaged.is_empty() { 0 } else { self.frames_max };
+        // The word that frames are void goes with the file that says it, which may be kept aside, fail, or not be read next
+        // time. They have numbers below these: each lies in a file whose first number was seen.
+        let skips = self.has_void || !self.damaged.is_empty();
+        let void = if skips { self.frames_max } else { 0 };
         let next = self.sequence_max + void + 1;
         for shard in self.shards.values() {
             let mut state = shard.inner.state.borrow_mut();
@@ -110,7 +111,7 @@ impl<D: Disk> Recovery<D> {
         // that is kept aside, or on a frame whose extents are not there: the next journal file will vouch for it. Nor may
         // a state be found again that is newer than what its partition goes on from now on another core.
         let torn = self.report.extents_torn > 0;
-        if moved || torn || self.has_strays || !self.swaps.is_empty() || !self.damaged.is_empty() {
+        if moved || torn || self.has_strays || !self.swaps.is_empty() || skips {
             self.checkpoint_all(&leaving).await?;
         }
         if moved {

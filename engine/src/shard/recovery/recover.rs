@@ -183,6 +183,7 @@ impl<D: Disk> Recovery<D> {
         }
         self.damaged.extend(end.to_keep);
         self.report.torn |= end.torn;
+        self.has_void |= end.has_void;
         self.sequence_max = self.sequence_max.max(end.sequence_max);
         self.frames_max = self.frames_max.max(end.frames_max);
         self.incarnation_max = self.incarnation_max.max(end.incarnation_max);

@@ -9,7 +9,7 @@
 //! | where it lies | |
 //! |---|---|
 //! | in a frame that a checkpoint covers, with one above found behind it | passed over |
-//! | at or above the first frame of a later file | never looked at |
+//! | at or above the first frame of a later file | it does not count |
 //! | behind the end of the frames, and no frame begins there | passed over |
 //! | in frames that only were written before the journal moved | passed over: they were not promised |
 //! | in the header of a file | its first frame tells; zeros say that there never was one |
@@ -110,6 +110,8 @@ pub struct ReplayEnd {
     pub torn: bool,
     /// A frame begins at the end, and is not whole.
     pub begun: bool,
+    /// A file that failed holds frames that only the header of a later one calls void.
+    pub(crate) has_void: bool,
     /// Files whose header does not verify: their first frame stands in for it.
     pub headers_damaged: Vec<FileName>,
     /// Files with something that could not be read and does not count.
@@ -205,6 +207,8 @@ impl<D: Disk> FrameReader<D> {
         let mut files = VecDeque::from(files);
         let found = files.len();
         while files.get(1).is_some_and(|next| next.header.first_sequence() <= up_to + 1) {
+            // One that another has taken the place of from its first frame on has failed.
+            end.has_void |= files[0].header.first_sequence() == up_to + 1;
             files.pop_front();
         }
         let passed_older = files.len() < found;
@@ -347,6 +351,7 @@ impl<D: Disk> FrameReader<D> {
             let (incarnation, expected) = (file.header.incarnation(), self.expected);
             // A later file begins here: what this one holds from here on was given up when it failed.
             if self.files.iter().skip(1).any(|later| later.header.first_sequence() <= expected) {
+                self.look_for_void(incarnation).await;
                 self.next_file("a later file begins before it");
                 continue;
             }
@@ -430,6 +435,16 @@ impl<D: Disk> FrameReader<D> {
                 }
             }
         }
+    }
+
+    /// Notes whether a frame begins where those of this file end that count. Nothing depends on what cannot be read there.
+    async fn look_for_void(&mut self, incarnation: u64) {
+        let met_unreadable = self.window.met_unreadable;
+        let is_read = matches!(self.load(self.position).await, Ok(None));
+        self.window.met_unreadable = met_unreadable;
+        let is_frame =
+            FrameHeader::peek(&self.scratch).is_some_and(|header| header.incarnation() == incarnation);
+        self.end.has_void |= is_frame || !is_read;
     }
 
     fn next_file(&mut self, why: &'static str) {

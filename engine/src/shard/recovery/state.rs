@@ -33,6 +33,8 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) sequence_max: u64,
     /// Frames that fit a journal file at most.
     pub(super) frames_max: u64,
+    /// A journal file that failed holds frames that do not count.
+    pub(super) has_void: bool,
     pub(super) incarnation_max: u64,
     /// Journal files with damage, or that cannot be read in places, which are kept aside.
     pub(super) damaged: BTreeSet<FileName>,
@@ -148,6 +150,7 @@ impl<D: Disk> Recovery<D> {
             leftovers,
             sequence_max,
             frames_max: 0,
+            has_void: false,
             incarnation_max,
             damaged: BTreeSet::new(),
             keeps_damaged: BTreeSet::new(),
