@@ -32,8 +32,10 @@ pub(crate) struct Ledger {
     passed: i64,
     /// The least that retention had to leave since the last start.
     retention_bytes: Option<u64>,
-    /// Bytes that were cut off since the log's start moved last: retention may have counted them.
+    /// Bytes that were cut off since the log's start moved last, by a leader or by a power cut: retention may have counted them.
     cut_bytes: u64,
+    /// A crash may have taken the end of the log, and nobody has looked yet.
+    forgiven: bool,
     retention_ms: Option<u64>,
     /// What it has to leave now.
     retention: (Option<u64>, Option<u64>),
@@ -137,6 +139,7 @@ impl Ledger {
     /// A crash that may take what was only written: no promise of a relaxed topic holds.
     pub(crate) fn forgive(&mut self) {
         self.given.values_mut().for_each(|given| given.promised = false);
+        self.forgiven = true;
     }
 
     /// A consumer begins to read. What it is told names its read to [`Ledger::show`].
@@ -241,7 +244,7 @@ impl Ledger {
         // A batch that the log start divides goes with all behind it.
         let first = if to <= self.log_start { 0 } else { to };
         let gone = self.given.split_off(&first);
-        self.cut_bytes += gone.values().map(|given| given.bytes.len() as u64).sum::<u64>();
+        self.cut_bytes += bytes_of(gone.values());
         gone.into_values().next().map(|given| given.bytes)
     }
 
@@ -325,7 +328,7 @@ impl Ledger {
             return Err(format!("the log starts at {start} and was given up to {}", self.end()));
         }
         if start > self.log_start {
-            let left: u64 = self.given.range(start..).map(|(_, g)| g.bytes.len() as u64).sum();
+            let left = bytes_of(self.given.range(start..).map(|(_, given)| given));
             let kept = left + std::mem::take(&mut self.cut_bytes);
             match self.retention_bytes {
                 _ if self.was_asked(start) => {}
@@ -396,6 +399,9 @@ impl Ledger {
             return Err(format!("the log ends at {end}: batch {base}, acknowledged or shown, is gone"));
         }
         self.lost += gone.len() as u64;
+        if std::mem::take(&mut self.forgiven) {
+            self.cut_bytes += bytes_of(gone.values());
+        }
         if let Some(fold) = &mut self.fold {
             fold.end_at(end.0)?;
         }
@@ -436,6 +442,10 @@ impl Ledger {
     }
 }
 
+fn bytes_of<'a>(batches: impl Iterator<Item = &'a Given>) -> u64 {
+    batches.map(|given| given.bytes.len() as u64).sum()
+}
+
 /// What retention has to leave of a topic, in bytes and ms. One that is only compacted keeps what is old.
 fn retention(settings: &TopicSettings) -> (Option<u64>, Option<u64>) {
     let deletes = settings.cleanup.deletes();
@@ -447,4 +457,32 @@ pub(crate) fn joined<D: Disk>(fetched: &engine::shard::Fetched<D::Chunk>) -> Vec
     let mut bytes = Vec::with_capacity(fetched.bytes);
     fetched.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Three batches of 100 bytes where 200 have to stay: retention takes the first, a crash the last.
+    fn judge_after_crash(is_relaxed: bool) -> Result<(), String> {
+        let mut ledger = Ledger::new(&TopicSettings {
+            retention_bytes: Some(200),
+            retention_ms: None,
+            ..TopicSettings::default()
+        });
+        for base in 0..3 {
+            ledger.give(Offset(base), 1, vec![0; 100], LeaderEpoch(0), 0)?;
+        }
+        if is_relaxed {
+            ledger.forgive();
+        }
+        ledger.ends_at(Offset(1), Offset(2))?;
+        ledger.starts_at(Offset(1))
+    }
+
+    #[test]
+    fn retention_may_count_what_a_power_cut_then_takes_only_of_a_relaxed_topic() {
+        assert_eq!(judge_after_crash(true), Ok(()));
+        assert!(judge_after_crash(false).is_err_and(|finding| finding.contains("100 bytes left")));
+    }
 }
