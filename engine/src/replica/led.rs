@@ -241,6 +241,12 @@ impl Led {
         self.is_in_sync(node) || self.followers.iter().any(|f| f.node == node && f.held.is_some())
     }
 
+    /// Whether each replica that could be elected in this one's place has taken it for the leader since its connection began.
+    #[must_use]
+    pub fn is_followed(&self) -> bool {
+        self.followers.iter().all(|follower| follower.is_known || !self.is_near(follower.node))
+    }
+
     /// What a follower is to be sent next.
     #[must_use]
     pub fn next(&self, node: NodeId) -> Option<Need> {

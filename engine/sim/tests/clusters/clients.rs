@@ -9,10 +9,11 @@ use engine::node::OFFSETS_TOPIC;
 use engine::record::{BatchBuilder, Codec};
 use sim::runtime::SimRuntime;
 use wire::create_topics::Topic;
-use wire::{ErrorCode, List, Message, Reader, Records, produce};
+use wire::{ErrorCode, List, Message, Reader, Records, offset_for_leader_epoch as epochs, produce};
 use wire::{delete_records, find_coordinator, incremental_alter_configs as alter, offset_commit};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::follower_reads::VERSION;
 
 /// Long enough for a cluster to do what needs no patience.
 const SOON: Duration = Duration::from_secs(1);
@@ -89,6 +90,18 @@ impl Cluster {
             let response = produce::Response::decode(9, &mut Reader::new(&body)).expect("it parses");
             let topic = response.responses.iter().next().expect("the topic");
             topic.partition_responses.iter().next().expect("the partition").error_code
+        })
+    }
+
+    /// A consumer asks where a leader epoch of partition 0 of `orders` ends.
+    fn ask_epoch_end(&self, machine: usize, leader_epoch: i32) -> ErrorCode {
+        self.ask(machine, async move |connection| {
+            let partition = epochs::Partition { partition: 0, current_leader_epoch: -1, leader_epoch };
+            let topics = vec![epochs::Topic { topic: "orders", partitions: vec![partition] }];
+            let body =
+                connection.call(4, &epochs::Request { replica_id: -1, topics }).await.expect("an answer");
+            let response = epochs::Response::decode(4, &mut Reader::new(&body)).expect("it parses");
+            response.topics[0].partitions[0].error_code
         })
     }
 
@@ -196,6 +209,39 @@ fn a_batch_that_is_sent_again_long_after_it_was_taken_is_known_whoever_was_resta
         assert_eq!(send(&cluster, 1), ErrorCode::DuplicateSequenceNumber, "{machine} was restarted");
     }
     assert_eq!(send(&cluster, 9), ErrorCode::None);
+}
+
+/// It called a producer's next batch out of order, which ends librdkafka's for good, and a consumer's place out of range.
+#[test]
+fn a_leader_that_is_cut_off_denies_nothing_that_its_successor_has() {
+    for seed in 0..4 {
+        let cluster = Cluster::start(seed);
+        cluster.create_replicated("orders", 1, 3);
+        // To either core: one of them has the partition.
+        let core = seed as usize % 2;
+        let leader_for = |machine| cluster.leaders(machine, "orders").0[0] as usize - 1;
+        let old = leader_for(0);
+        assert_eq!(cluster.send_once(old, core, 0), ErrorCode::None);
+        for other in (0..BROKERS).filter(|machine| *machine != old) {
+            cluster.universe.net().block(old, other, true);
+            cluster.universe.net().block(other, old, true);
+        }
+        cluster.universe.pass(WHOLE);
+        let new = leader_for((old + 1) % BROKERS);
+        assert_eq!((leader_for(old), new == old), (old, false), "seed {seed}: it has not heard");
+        assert_eq!(cluster.send_once(new, core, 1), ErrorCode::None);
+
+        let ahead = |machine, by: i32| {
+            let fetched = cluster.fetch(machine, VERSION, machine, by.into()).error;
+            (cluster.send_once(machine, core, by), fetched)
+        };
+        let elsewhere = ErrorCode::NotLeaderOrFollower;
+        assert_eq!(ahead(old, 2), (elsewhere, elsewhere), "seed {seed}");
+        assert_eq!(cluster.ask_epoch_end(old, 1), elsewhere, "seed {seed}");
+        let denied = (ErrorCode::OutOfOrderSequenceNumber, ErrorCode::OffsetOutOfRange);
+        assert_eq!(ahead(new, 3), denied, "seed {seed}: the real leader knows");
+        assert_eq!(cluster.ask_epoch_end(new, 9), ErrorCode::None, "seed {seed}");
+    }
 }
 
 #[test]

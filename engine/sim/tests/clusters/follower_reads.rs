@@ -10,15 +10,15 @@ const BY_RACK: (&str, &str) =
     ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
 
 /// By name, and with a rack.
-const VERSION: i16 = 12;
+pub(crate) const VERSION: i16 = 12;
 
 /// Long enough for a follower to hear what readers may see.
 const TOLD: Duration = Duration::from_millis(300);
 
 /// What a consumer is told of partition 0 of `orders`.
 #[derive(PartialEq, Eq, Debug)]
-struct Told {
-    error: ErrorCode,
+pub(crate) struct Told {
+    pub(crate) error: ErrorCode,
     /// Who should be asked instead.
     nearer: i32,
     has_records: bool,
@@ -30,7 +30,7 @@ fn told(error: ErrorCode, nearer: i32, has_records: bool) -> Told {
 
 impl Cluster {
     /// A consumer that stands in the rack of broker `rack` asks for what is behind an offset.
-    fn fetch(&self, machine: usize, version: i16, rack: usize, offset: i64) -> Told {
+    pub(crate) fn fetch(&self, machine: usize, version: i16, rack: usize, offset: i64) -> Told {
         self.ask(machine, async move |connection| {
             let rack = format!("rack-{}", id(rack));
             let asked = [fetch::Partition {

@@ -48,10 +48,8 @@ impl<R: Runtime> Core<R> {
         at: CoreId,
         places: Vec<Place>,
     ) -> Vec<Result<Glance, FetchError>> {
-        self.call(at, move |core| async move {
-            places.into_iter().map(|place| core.shard.glance(place)).collect()
-        })
-        .await
+        self.call(at, move |core| async move { places.into_iter().map(|place| core.glance(place)).collect() })
+            .await
     }
 
     /// Reads one partition of this core if it is in memory there: `None` where the disk must be asked.

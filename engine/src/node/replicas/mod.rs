@@ -6,6 +6,7 @@
 //! | `role` | what this broker is to each of its partitions, and who is in sync with what it leads |
 //! | `stream` | what leaves for one core of another broker |
 //! | `follow` | what becomes of copies that come |
+//! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
 //! | `counts` | how many partitions lack a leader or in-sync replicas |
@@ -16,6 +17,7 @@
 
 pub(crate) mod counts;
 pub(crate) mod delete;
+mod doubt;
 pub(crate) mod follow;
 pub(crate) mod mend;
 pub(crate) mod role;

@@ -399,7 +399,7 @@ pub(crate) fn other_cores<R: Runtime>(core: &Core<R>, wants: &[Want]) -> SmallVe
 /// Looks at the partitions of this core.
 pub(crate) fn peek_here<R: Runtime>(core: &Core<R>, wants: &mut [Want]) {
     for want in wants.iter_mut().filter(|w| w.error.is_none() && w.core == core.id) {
-        want.note(core.shard.glance(want.place()));
+        want.note(core.glance(want.place()));
     }
 }
 

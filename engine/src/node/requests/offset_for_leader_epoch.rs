@@ -54,7 +54,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     for (at, wants) in asked {
         let look = move |core: Rc<Core<R>>| async move {
-            let look = |(index, key, epoch)| (index, core.shard.epoch_end(key, epoch));
+            let look = |(index, key, epoch)| (index, core.epoch_end(key, epoch));
             wants.into_iter().map(look).collect::<Vec<_>>()
         };
         for (index, end) in core.call(at, look).await {

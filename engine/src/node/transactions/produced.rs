@@ -52,14 +52,15 @@ impl<R: Runtime> Core<R> {
     ) -> Result<Appended, AppendError> {
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
         // What was open when it was asked may have ended since.
-        match (header.and_then(|header| self.shard.verification(key, header)), verification) {
+        let appended = match (header.and_then(|header| self.shard.verification(key, header)), verification) {
             (None, _) => self.shard.append(now, key, batch),
             (Some(_), Some(verification)) => self.shard.append_verified(now, key, batch, verification),
             (Some(_), None) => {
                 let producer = header.map_or(-1, BatchHeader::producer_id);
                 Err(AppendError::Producer(ProducerError::Unverified { producer }))
             }
-        }
+        };
+        appended.map_err(|error| self.refusal(key, error))
     }
 
     /// Has the coordinator of a request's transaction let in what is new to it.
