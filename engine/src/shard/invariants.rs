@@ -14,6 +14,11 @@ impl<D: Disk> Shard<D> {
         self.inner.check(&state);
         if let Some(Some(partition)) = state.partitions.get(turn % state.partitions.len().max(1)) {
             partition.check();
+            assert!(
+                state.segments.any_dropped || !partition.dropped,
+                "the loss of {} is known",
+                partition.key
+            );
             assert!(state.had_flaws || !partition.is_flawed(), "a flaw of {} is known", partition.key);
         }
     }

@@ -213,7 +213,9 @@ impl<D: Disk> Shard<D> {
                 let mut waited_for = state.waited_for(next, included);
                 let Some((slot, _)) = waited_for.next() else { return Ok(true) };
                 next = slot;
-                if let Some(dropped) = state.partitions.iter().flatten().find(|p| p.dropped) {
+                if state.segments.any_dropped
+                    && let Some(dropped) = state.partitions.iter().flatten().find(|p| p.dropped)
+                {
                     return Err(DiskError::found(DiskOp::Flush, dropped.segment_file(SegmentFile::Log)));
                 }
                 // When the shard stops, what is offline stays unwritten. So does what a failed flush left in doubt once the

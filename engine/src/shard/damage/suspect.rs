@@ -100,8 +100,10 @@ impl<D: Disk> Shard<D> {
             if cause == Cause::Unreadable {
                 return Err(failed());
             }
-            if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
+            let mut state = self.inner.state.borrow_mut();
+            if let Some(partition) = state.partition(slot) {
                 partition.dropped = true;
+                state.segments.any_dropped = true;
             }
             tracing::error!(
                 partition = %key,

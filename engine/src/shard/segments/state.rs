@@ -37,6 +37,8 @@ pub(crate) struct SegmentsState<D: Disk> {
     pub(super) error: Option<DiskError>,
     /// A partition may be offline because a file of it failed: else nobody looks for one.
     pub(super) any_offline: bool,
+    /// A failed flush has dropped something of a partition: else a checkpoint, which asks behind each write, looks for none.
+    pub(crate) any_dropped: bool,
     /// Slots of deleted partitions that a lane, retention or compaction still holds, once for each.
     pub(super) abandoned: Vec<u32>,
 }
@@ -58,6 +60,7 @@ impl<D: Disk> SegmentsState<D> {
             deleted_files: DeletedFiles::default(),
             error: None,
             any_offline: false,
+            any_dropped: false,
             abandoned: Vec::new(),
         }
     }
