@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use engine::base::Offset;
 use engine::config::TopicSettings;
-use engine::shard::{Shard, ShardSettings};
-use sim::{SimDisk, World};
+use engine::io::BLOCK;
+use engine::shard::{ScrubLimits, Shard, ShardSettings};
+use sim::{Harm, SimDisk, World};
 
 use crate::storage::{batch, fills, hosted, journals, key, open, produce};
 
@@ -20,6 +21,15 @@ const SLOW: Duration = Duration::from_millis(6);
 
 /// Has `script` read a partition of which nothing is in the pool.
 fn behind(caches_reads: bool, script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static) {
+    behind_batches((BATCHES, BATCH), caches_reads, script);
+}
+
+/// The same with so many batches of so many bytes.
+fn behind_batches(
+    (batches, bytes): (u8, usize),
+    caches_reads: bool,
+    script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static,
+) {
     let start = async move |w: &World| {
         let topic = TopicSettings { retention_ms: None, ..TopicSettings::default() };
         open(w, POOL, &hosted(1, &topic), ShardSettings { caches_reads, ..journals(4 << 20) }).await.0
@@ -27,8 +37,8 @@ fn behind(caches_reads: bool, script: impl AsyncFnOnce(&World, &Shard<SimDisk>) 
     let world = World::new(1);
     world.run(|w| async move {
         let shard = start(&w).await;
-        for fill in 0..BATCHES {
-            produce(&w, &shard, key(0), &batch(fill, BATCH)).await;
+        for fill in 0..batches {
+            produce(&w, &shard, key(0), &batch(fill, bytes)).await;
         }
         shard.close(w.now()).await.expect("closed");
     });
@@ -79,6 +89,21 @@ fn what_rots_in_the_systems_memory_is_read_from_the_disk_and_is_no_damage() {
         pass(w, shard).await;
         assert!(w.counters().bytes_read_cached > 0);
         assert_eq!((pass(w, shard).await.1, shard.damages().len()), (0, 0));
+    });
+}
+
+/// A batch that was larger than one look was checked in the pages that a reader had left in memory.
+#[test]
+fn the_scrub_finds_what_rots_on_the_disk_while_readers_have_it_in_memory() {
+    behind_batches((3, 600_000), true, async |w, shard| {
+        assert_eq!(fills(shard, key(0)).await, [0, 1, 2]);
+        let segment = w.files(|name| name.ends_with(".log")).remove(0).0;
+        assert!(w.harm(&segment, 900_000 / BLOCK, Harm::Bit));
+        shard.set_scrub(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
+        w.run_clock(shard, Duration::from_millis(20));
+        w.sleep(Duration::from_secs(2)).await;
+        let report = shard.scrub_report();
+        assert_eq!((report.pass, report.under_way, report.damaged), (1, false, 1));
     });
 }
 

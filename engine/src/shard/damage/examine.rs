@@ -16,8 +16,7 @@ use crate::shard::reads::range::ReadRange;
 use crate::shard::reads::source::SegmentSource;
 use crate::shard::state::Shard;
 
-/// Bytes of segment looked at in one go. Below a page, so that what is looked at does not push what
-/// readers use out of the cache.
+/// Bytes of segment looked at in one go, unless a batch is larger. So few need none of the readers' memory.
 pub(crate) const LOOK_BYTES: usize = 120 * 1024;
 
 /// Damaged ranges that one read finds before it gives up.
@@ -312,7 +311,7 @@ impl<D: Disk> Shard<D> {
     ) -> Result<Look, FetchError> {
         let mut want = LOOK_BYTES;
         while position < source.end && !enough(position, next) {
-            let ReadRange { slices, cut } = self.read_some(source, position, want).await?;
+            let ReadRange { slices, cut } = self.read_anew(source, position, want).await?;
             let checked = self.check_from(source, &slices, position, next)?;
             position += checked.bytes as u64;
             next = checked.next;

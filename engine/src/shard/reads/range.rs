@@ -34,6 +34,21 @@ pub(crate) struct ReadRange<C> {
     pub(crate) cut: Option<DiskError>,
 }
 
+/// By what a range is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    /// Just those that hold it, and from the disk.
+    Blocks,
+    /// Which readers share.
+    Pages,
+}
+
+impl Unit {
+    fn of(bytes: usize) -> Unit {
+        if bytes < PAGED_FROM { Unit::Blocks } else { Unit::Pages }
+    }
+}
+
 /// One transfer.
 #[derive(Clone, Copy)]
 struct Part {
@@ -69,11 +84,32 @@ impl<D: Disk> Shard<D> {
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
+        self.read_by(Unit::of(want), source, position, want).await
+    }
+
+    /// As [`Shard::read_some`], from the disk itself: a page in memory says nothing about what lies there now, and may have come by way
+    /// of the system's memory.
+    pub(crate) async fn read_anew(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<ReadRange<D::Chunk>, FetchError> {
+        self.read_by(Unit::Blocks, source, position, want).await
+    }
+
+    async fn read_by(
+        &self,
+        unit: Unit,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<ReadRange<D::Chunk>, FetchError> {
         let end = source.end.min(position + want as u64);
         let disk_end = end.min(source.on_disk);
         let mut range = ReadRange { slices: Vec::new(), cut: None };
         if position < disk_end {
-            let parts = self.parts(source, position, disk_end, want);
+            let parts = self.parts(source, position, disk_end, unit);
             let chunks = if self.is_large(&parts) {
                 self.read_beside(source, &parts).await?
             } else {
@@ -122,7 +158,7 @@ impl<D: Disk> Shard<D> {
         }
         let disk_end = end.min(source.on_disk);
         let mut range = ReadRange { slices: Vec::new(), cut: None };
-        let parts = self.parts(source, position, disk_end, 0);
+        let parts = self.parts(source, position, disk_end, Unit::Blocks);
         let mut large = match self.is_large(&parts) {
             true => self.read_beside(source, &parts).await?,
             false => Vec::new(),
@@ -164,10 +200,10 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The transfers that bring `position..end`.
-    fn parts(&self, source: &SegmentSource<D>, position: u64, end: u64, want: usize) -> Vec<Part> {
+    fn parts(&self, source: &SegmentSource<D>, position: u64, end: u64, unit: Unit) -> Vec<Part> {
         let blocks_end = end.next_multiple_of(BLOCK_BYTES);
         let mut parts = Vec::new();
-        if want < PAGED_FROM {
+        if unit == Unit::Blocks {
             let mut at = position / BLOCK_BYTES * BLOCK_BYTES;
             while at < end {
                 let len = (blocks_end - at).min(IO_BYTES_MAX as u64) as usize;
@@ -176,19 +212,19 @@ impl<D: Disk> Shard<D> {
             }
             return parts;
         }
-        let unit = IO_BYTES_MAX as u64;
+        let size = IO_BYTES_MAX as u64;
         let state = self.inner.state.borrow();
-        let mut page = position / unit * unit;
+        let mut page = position / size * size;
         while page < end {
             let id = source.page_at(page);
             let failed = state.reading.pages.has_failed(id, self.inner.now.get().mono);
             // The first few blocks of a page that is in memory are not read from the disk again.
             let is_at_hand =
-                page + unit <= source.on_disk && (source.is_cached || state.reading.pages.knows(id));
-            let stop = if is_at_hand && !failed { page + unit } else { blocks_end.min(page + unit) };
+                page + size <= source.on_disk && (source.is_cached || state.reading.pages.knows(id));
+            let stop = if is_at_hand && !failed { page + size } else { blocks_end.min(page + size) };
             let at = if failed { page.max(position / BLOCK_BYTES * BLOCK_BYTES) } else { page };
             parts.push(Part { at, len: (stop - at) as usize, paged: !failed });
-            page += unit;
+            page += size;
         }
         parts
     }

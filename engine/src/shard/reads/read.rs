@@ -243,6 +243,8 @@ impl<D: Disk> Shard<D> {
                 Err(error) if error.may_be_damage() && is_cached => self.doubt_cache(key),
                 Err(error) if error.may_be_damage() => {
                     if !self.examine(key, from, budget.max_bytes.max(LOCATE_BYTES)).await? {
+                        // The disk has it right, so a page in memory may not.
+                        self.inner.state.borrow_mut().reading.pages.forget(key);
                         // Whoever began at the segment's start, for the index could not be read, ran into damage
                         // that lies before what the index leads to: that is asked once more.
                         if std::mem::replace(&mut hints, Hints::Again) == Hints::Again {
