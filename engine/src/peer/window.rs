@@ -3,12 +3,14 @@
 //! A message travels in parts, so that a large one needs no window of its size and silence is noticed while it is under way.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::Malformed;
 use super::frame::Place;
 use super::message::Message;
+use crate::base::Instant;
 use crate::metadata::SNAPSHOT_BYTES_MAX;
 
 /// What the other side may send ahead of its acknowledgement, and what waits here to be sent, at most each: bytes. A larger
@@ -23,6 +25,12 @@ pub const PART_BYTES_MAX: usize = 256 * 1024;
 
 /// Messages that wait here to be sent, and parts under way, at most, however small.
 const COUNT_MAX: usize = 4096;
+
+/// What was taken is acknowledged once it fills one of so many shares of the window, in bytes or in parts …
+const ACKNOWLEDGED_SHARE: usize = 16;
+
+/// … or if nothing was for so long: a sender that always has parts does not probe, and takes silence for the end.
+const ACKNOWLEDGED_EVERY: Duration = Duration::from_millis(100);
 
 /// Why a message was not taken for another broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -146,6 +154,10 @@ pub struct Intake {
     begun: Vec<u8>,
     begun_parts: usize,
     begun_bytes: usize,
+    /// The last part that was acknowledged, when, and the bytes that came behind it.
+    told: u64,
+    told_at: Instant,
+    untold_bytes: usize,
 }
 
 impl Intake {
@@ -163,6 +175,7 @@ impl Intake {
         self.last = place.number;
         self.begun_parts += 1;
         self.begun_bytes += bytes.len();
+        self.untold_bytes += bytes.len();
         if place.is_last {
             self.waiting.push_back((place.number, self.begun_bytes));
             self.waiting_bytes += std::mem::take(&mut self.begun_bytes);
@@ -198,9 +211,20 @@ impl Intake {
         }
     }
 
-    /// Up to which part may be acknowledged.
+    /// Whether to acknowledge without being probed. It only makes room in the window, so nobody waits for it behind each message:
+    /// there it would double what both ends send, and wake the other one for nothing.
     #[must_use]
-    pub fn through(&self) -> u64 {
+    pub fn is_due(&self, now: Instant) -> bool {
+        let parts = (self.through - self.told) as usize;
+        let bytes = self.untold_bytes - self.waiting_bytes - self.begun_bytes;
+        let is_much = parts >= COUNT_MAX / ACKNOWLEDGED_SHARE || bytes >= WINDOW_BYTES / ACKNOWLEDGED_SHARE;
+        is_much || parts > 0 && now.since(self.told_at) >= ACKNOWLEDGED_EVERY
+    }
+
+    /// All that was taken is acknowledged now: up to which part.
+    pub fn acknowledge(&mut self, now: Instant) -> u64 {
+        (self.told, self.told_at) = (self.through, now);
+        self.untold_bytes = self.waiting_bytes + self.begun_bytes;
         self.through
     }
 }
@@ -208,6 +232,8 @@ impl Intake {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const START: Instant = Instant(0);
 
     fn bytes(len: usize) -> Bytes {
         (0..len).map(|at| (at % 251) as u8).collect::<Vec<u8>>().into()
@@ -286,9 +312,54 @@ mod tests {
                 intake.take();
                 taken += 1;
             }
-            window.acknowledged(intake.through()).unwrap();
+            window.acknowledged(intake.acknowledge(START)).unwrap();
         }
-        assert_eq!((intake.through(), came.len()), (intake.last, 0));
+        assert_eq!((intake.acknowledge(START), came.len()), (intake.last, 0));
+    }
+
+    #[test]
+    fn few_acknowledgements_keep_a_sender_going_who_never_probes() {
+        for (size, count, most) in
+            [(0, 10_000, 40), (1000, 10_000, 40), (100_000, 300, 100), (3 * WINDOW_BYTES, 2, 96)]
+        {
+            let (mut window, mut intake) = (Window::default(), Intake::default());
+            window.open(WINDOW_BYTES as u32);
+            let (message, mut sent, mut came, mut taken, mut told) = (bytes(size), 0, 0, 0, 0);
+            while taken < count {
+                while sent < count && window.push(message.clone()).is_ok() {
+                    sent += 1;
+                }
+                let before = (intake.last, taken);
+                while let Some((place, part)) = window.next_part() {
+                    came += usize::from(intake.came(place, part.pieces().concat().into()).unwrap().is_some());
+                }
+                if taken < came {
+                    intake.take();
+                    taken += 1;
+                }
+                assert_ne!(
+                    (intake.last, taken),
+                    before,
+                    "each waits for the other, with messages of {size} bytes"
+                );
+                if intake.is_due(START) {
+                    window.acknowledged(intake.acknowledge(START)).unwrap();
+                    told += 1;
+                }
+            }
+            assert!(told <= most, "{told} for {count} messages of {size} bytes");
+        }
+    }
+
+    #[test]
+    fn a_trickle_is_acknowledged_before_it_would_count_as_silence() {
+        let (mut intake, later) = (Intake::default(), START.after(ACKNOWLEDGED_EVERY));
+        intake.came(Place { number: 1, is_last: true }, bytes(10)).unwrap();
+        assert!(!intake.is_due(later), "it is not taken yet");
+        intake.take();
+        assert_eq!((intake.is_due(START), intake.is_due(later)), (false, true));
+        assert_eq!(intake.acknowledge(later), 1);
+        assert!(!intake.is_due(later.after(ACKNOWLEDGED_EVERY)), "nothing came since");
     }
 
     #[test]
@@ -299,10 +370,10 @@ mod tests {
         assert_eq!(intake.came(whole(1), bytes(10)), Err(Malformed));
         assert_eq!(intake.came(whole(3), bytes(10)), Err(Malformed));
         assert_eq!(intake.came(whole(2), bytes(WINDOW_BYTES)), Err(Malformed));
-        assert_eq!(intake.through(), 0);
+        assert_eq!(intake.acknowledge(START), 0);
         intake.take();
         intake.came(whole(2), bytes(WINDOW_BYTES)).unwrap();
-        assert_eq!(intake.through(), 1);
+        assert_eq!(intake.acknowledge(START), 1);
         intake.take();
         for number in 3.. {
             if intake.came(whole(number), Bytes::new()).is_err() {

@@ -193,7 +193,8 @@ impl StandIn {
                 }
                 _ => self.shared.count(|traffic| traffic.probes += 1),
             }
-            link.send(&[&Frame::Ack { through: intake.through() }.encode()]).await.ok()?;
+            let through = intake.acknowledge(self.shared.runtime.monotonic());
+            link.send(&[&Frame::Ack { through }.encode()]).await.ok()?;
         }
     }
 

@@ -56,7 +56,7 @@ pub(crate) struct Outgoing {
 pub(crate) struct Incoming {
     pub(crate) guest: Guest,
     pub(crate) intake: RefCell<Intake>,
-    /// Something is to be acknowledged.
+    /// Something may have to be acknowledged.
     pub(crate) changed: Signal,
     /// Another connection took its place, or this broker ends.
     pub(crate) is_over: Cell<bool>,

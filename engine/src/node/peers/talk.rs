@@ -93,7 +93,7 @@ impl<R: Runtime> Core<R> {
 
     /// Takes in what comes over a connection, until that ends.
     pub(super) async fn hear(&self, incoming: &Rc<Incoming>, link: &impl Link) -> Over {
-        let (heard, probed, told) = (Cell::new(self.monotonic()), Cell::new(false), Cell::new(0));
+        let (heard, probed) = (Cell::new(self.monotonic()), Cell::new(false));
         let receives = async {
             loop {
                 let frame = link.receive(PART_HEAD_BYTES + PART_BYTES_MAX).await?;
@@ -120,9 +120,9 @@ impl<R: Runtime> Core<R> {
                 if incoming.is_over.get() {
                     return Err(Over::Replaced);
                 }
-                let through = incoming.intake.borrow().through();
-                if probed.take() || told.replace(through) != through {
-                    told.set(through);
+                let now = self.monotonic();
+                if probed.take() || incoming.intake.borrow().is_due(now) {
+                    let through = incoming.intake.borrow_mut().acknowledge(now);
                     link.send(&[&Frame::Ack { through }.encode()]).await?;
                 } else {
                     changed.await;
