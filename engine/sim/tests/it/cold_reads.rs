@@ -17,7 +17,7 @@ const LOG: u64 = BATCHES as u64 * BATCH as u64;
 const ANSWER: u64 = 800_000;
 
 /// What a read of a slow disk takes.
-const SLOW: Duration = Duration::from_millis(6);
+const SLOW: Duration = Duration::from_millis(20);
 
 /// Has `script` read a partition of which nothing is in the pool.
 fn behind(caches_reads: bool, script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static) {

@@ -155,7 +155,7 @@ impl<D: Disk> Shard<D> {
         };
         let mut state = self.inner.state.borrow_mut();
         if !is_cached {
-            state.reading.pace.note(self.inner.disk.now().since(began));
+            state.reading.pace.note(began, self.inner.disk.now());
         }
         if chunk.len() == IO_BYTES_MAX && state.by_key(id.key).is_some_and(|p| p.revision == id.revision) {
             state.reading.pages.keep(id, chunk.clone(), self.inner.disk.pool_size());
