@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use engine::peer::{
 };
 use engine::quorum::Committed;
 use engine::replica::{Copied, Copy, Told, What};
+use futures_util::future::select;
 
 use crate::network::{Net, SimLink, SimNetwork};
 use crate::runtime::SimRuntime;
@@ -146,6 +148,15 @@ impl StandIn {
         // The last question may have gone with the last connection.
         mouth.words.borrow_mut().retain(|word| !matches!(word, Word::Follow { .. }));
         self.known.get().filter(|_| core == CoreId(0)).into_iter().for_each(|known| self.follow(known));
+        // As a real one, it waits for no acknowledgement before its next word.
+        let listens = async { while link.receive(GREETING_BYTES_MAX).await.is_ok() {} };
+        select(pin!(self.speak(core, &link)), pin!(listens)).await;
+        None
+    }
+
+    /// What one core has to say, and its signs of life, until the connection ends.
+    async fn speak(&self, core: CoreId, link: &SimLink) -> Option<()> {
+        let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
         let (mut number, mut probe_at) = (0, runtime.monotonic().after(PROBE_EVERY));
         loop {
             let (changed, word) = (mouth.changed.wait(), mouth.words.borrow_mut().pop_front());
@@ -165,7 +176,6 @@ impl StandIn {
                 }
             };
             link.send(&[&frame]).await.ok()?;
-            link.receive(GREETING_BYTES_MAX).await.ok()?;
         }
     }
 
