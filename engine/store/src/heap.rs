@@ -3,6 +3,7 @@
 //! mimalloc returns freed pages to the system a second later, but only when somebody next frees or gives up a whole page.
 //! A broker that falls quiet after a crowd of readers would hold what their answers held for as long as it is quiet.
 
+use std::ffi::{c_int, c_long};
 use std::io;
 use std::time::Duration;
 
@@ -14,12 +15,22 @@ unsafe extern "C" {
     safe fn mi_thread_init();
     /// Returns what was freed a while ago, on any thread; with `force` what was freed just now, too.
     safe fn mi_collect(force: bool);
+    /// Changes one of its options, for all threads.
+    safe fn mi_option_set(option: c_int, value: c_long);
 }
+
+/// `mi_option_purge_delay` of `mimalloc.h`, which the crate has no name for: milliseconds that a freed page stays.
+const PURGE_DELAY: c_int = 15;
 
 /// How often it is looked whether there is anything to give back.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Starts the thread that does it, until the process ends. Without mimalloc as its allocator it finds nothing.
+/// From now on freed pages go back at once. Whoever takes large buffers then pays for their pages each time.
+pub fn give_back_at_once() {
+    mi_option_set(PURGE_DELAY, 0);
+}
+
+/// Starts the thread that gives back what a quiet process has freed, until the process ends. Without mimalloc as its allocator it finds nothing.
 ///
 /// # Errors
 /// If there can be no further thread.

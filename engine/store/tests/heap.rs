@@ -16,7 +16,7 @@ fn resident_bytes() -> usize {
 }
 
 #[test]
-fn a_quiet_process_gives_back_what_was_freed() {
+fn a_quiet_process_gives_back_what_was_freed_and_at_once_if_told_to() {
     store::heap::keep_lean().unwrap();
     let before = resident_bytes();
     for answer_bytes in [1 << 20, 28 << 20] {
@@ -30,4 +30,10 @@ fn a_quiet_process_gives_back_what_was_freed() {
             std::thread::sleep(Duration::from_millis(100));
         }
     }
+    // There is no way back from this, so it comes last.
+    store::heap::give_back_at_once();
+    let answer = vec![7_u8; HELD_BYTES];
+    assert!(resident_bytes() > before + HELD_BYTES / 2);
+    drop(answer);
+    assert!(resident_bytes() < before + HELD_BYTES / 4, "{} MiB stay resident", resident_bytes() >> 20);
 }

@@ -41,6 +41,10 @@ const COPY_BYTES_MAX: u64 = 128 * MIB;
 /// So many of the largest requests may come at the same time on one core, as far as the limit allows.
 const REQUESTS_AT_ONCE: usize = 4;
 
+/// Below this limit the heap keeps no page that it has freed. What it frees in a second counts for no share: under a load of large
+/// requests and answers that was up to 45 MiB, of 256.
+const ROOMY_BYTES: u64 = 1024 * MIB;
+
 /// Bytes of memory that this process may have; `None` where nobody says.
 pub(super) fn limit() -> Option<u64> {
     let read = |path: &Path| fs::read_to_string(path).ok();
@@ -100,6 +104,8 @@ pub(super) struct Sizes {
     pub(super) requests_bytes_max: usize,
     /// What of a core's journal may lie in the page cache alone, bytes.
     pub(super) dirty_bytes_per_core: u64,
+    /// Whether there is room for freed pages to wait for their next use.
+    pub(super) keeps_freed: bool,
     /// What was cut, a sentence each.
     pub(super) cut: Vec<String>,
 }
@@ -150,6 +156,7 @@ pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Sizes
         requests_bytes_max,
         copy_bytes_per_core: copies,
         dirty_bytes_per_core: limit / 10 / cores as u64,
+        keeps_freed: limit >= ROOMY_BYTES,
         cut,
     })
 }
@@ -198,7 +205,9 @@ mod tests {
         let sizes = fit(&mut config, 2, 24 << 30).unwrap();
         assert_eq!((config.pool_bytes, sizes.cut), (0, Vec::new()), "nothing was cut");
         assert_eq!((sizes.request_bytes_max, sizes.copy_bytes_per_core), (100 << 20, 128 << 20));
+        assert!(sizes.keeps_freed);
         let sizes = fit(&mut config, 16, 256 << 20).unwrap();
+        assert!(!sizes.keeps_freed);
         assert_eq!(sizes.cut.len(), 4, "{:?}", sizes.cut);
         assert_eq!((config.pool_bytes, sizes.dedupe_bytes_max), (64 << 20, 32 << 20));
         assert_eq!(config.receive_bytes, 32 << 20);

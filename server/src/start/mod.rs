@@ -168,6 +168,9 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     let cores = cpus.len();
     let sizes = memory::fit(&mut config, cores, memory::limit().unwrap_or(u64::MAX))?;
     sizes.cut.iter().for_each(|cut| tracing::warn!("{cut}"));
+    if !sizes.keeps_freed {
+        store::heap::give_back_at_once();
+    }
     let descriptors = Descriptors::of_process(cores)?;
     let Doors { bound, advertised, direct, peers, per_core } = doors::open(&config, cores as u16)?;
     let origin = node_file::open(&data, config.broker.node_id)?;
