@@ -1,6 +1,7 @@
 //! Very many partitions: what they cost in files, and what holds when hardly any may be open.
 
 use engine::config::TopicSettings;
+use engine::io::FileName;
 use engine::partition::HostedPartition;
 use engine::shard::{AppendError, Shard};
 use sim::joined;
@@ -98,6 +99,28 @@ fn a_start_opens_no_segment_and_reads_what_a_checkpoint_and_a_journal_hold() {
     let read = now.bytes_read - before.bytes_read;
     // Two checkpoints with an open block of 2 KB for each partition, and the journal's first file.
     assert!(read < 2 * 1000 * 2600 + (2 << 20), "{read} bytes read");
+}
+
+/// In the order of the partitions no memory came back until nearly all were written, and appends waited for 30 ms.
+#[test]
+fn a_checkpoint_writes_first_what_has_waited_longest() {
+    World::new(6).run(|inner| async move {
+        let shard = open(&inner, 40).await;
+        for index in (0..40).rev() {
+            storage::produce(&inner, &shard, key(index), &batch(index, 0, LARGE)).await;
+        }
+        assert_eq!(inner.counters().segments_opened, 0);
+        let first_written = async {
+            while inner.counters().segments_opened == 0 {
+                inner.sleep(std::time::Duration::from_micros(1)).await;
+            }
+            let dir = |index| format!("{}/", FileName::partition_dir(key(index)));
+            (0..40).filter(|&index| inner.has_file(|name| name.starts_with(&dir(index)))).min()
+        };
+        let (closed, lowest) = sim::world::both(shard.close(inner.now()), first_written).await;
+        closed.expect("closed");
+        assert!(lowest >= Some(30), "partition {lowest:?} was among the first");
+    });
 }
 
 #[test]

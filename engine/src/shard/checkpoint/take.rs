@@ -200,8 +200,12 @@ impl<D: Disk> Shard<D> {
         {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
-            let behind: Vec<u32> = state.waited_for(0, included).map(|(slot, _)| slot as u32).collect();
-            state.segments.force(included, behind);
+            let oldest = |(slot, p): (usize, &Partition<D>)| (p.tail.oldest_unwritten(), slot as u32);
+            let mut behind: Vec<_> = state.waited_for(0, included).map(oldest).collect();
+            // A frame's memory comes back when all of its partitions are written. In any other order than that of the frames
+            // none does until near the end, and appends wait for it.
+            behind.sort_unstable();
+            state.segments.force(included, behind.into_iter().map(|(_, slot)| slot));
         }
         self.inner.written.notify();
         // A partition once written up to a frame stays so: none is looked at again.
