@@ -544,6 +544,10 @@ impl Disk for SimDisk {
         self.world().sleep(Duration::from_micros(1)).await;
     }
 
+    async fn give_way(&self) {
+        crate::runtime::maybe_take_turns(self.world()).await;
+    }
+
     async fn space(&self) -> DiskResult<DiskSpace> {
         /// What a disk without a limit says.
         const PLENTY: u64 = 1 << 40;

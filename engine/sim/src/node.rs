@@ -294,7 +294,7 @@ impl Link for Socketed {
             parts.iter().for_each(|part| answers.extend_from_slice(part));
             parts.iter().map(|part| part.len()).sum::<usize>()
         };
-        while let Some(bytes) = out.gather(&mut taken) {
+        while let Some(bytes) = out.gather(usize::MAX, &mut taken) {
             out.advance(bytes, |_| {});
         }
         drop(answers);

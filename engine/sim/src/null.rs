@@ -250,6 +250,8 @@ impl Disk for NullDisk {
 
     async fn pause(&self) {}
 
+    async fn give_way(&self) {}
+
     async fn space(&self) -> DiskResult<DiskSpace> {
         Ok(DiskSpace { free: u64::MAX, total: u64::MAX })
     }

@@ -92,9 +92,7 @@ impl Runtime for SimRuntime {
     fn begin_work(&self) {}
 
     async fn end_work(&self, (): ()) {
-        if self.world.random(|r| r.within(0..TURNS)) == 0 {
-            self.world.sleep(Duration::from_nanos(1)).await;
-        }
+        maybe_take_turns(&self.world).await;
     }
 
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -167,5 +165,12 @@ impl Drop for CopiedLoan {
         if let Some(release) = self.release.take() {
             release();
         }
+    }
+}
+
+/// Now and then the turn is over, and others go first.
+pub(crate) async fn maybe_take_turns(world: &World) {
+    if world.random(|r| r.within(0..TURNS)) == 0 {
+        world.sleep(Duration::from_nanos(1)).await;
     }
 }

@@ -254,6 +254,10 @@ pub trait Disk: Clone + 'static {
     /// and rests beside others: how long work that nobody waits for is done in steps.
     async fn pause(&self);
 
+    /// Comes before each step of long work that somebody waits for: where this core writes and has worked for long enough, everything
+    /// else goes first. Nothing rests.
+    async fn give_way(&self);
+
     /// Opens a file for direct reads and writes.
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File>;
     /// The file's length in bytes.

@@ -254,6 +254,7 @@ impl RingDisk {
             None => opcode::Write::new(target, data, len).offset(at).build(),
         };
         let mut chunk = chunk;
+        fairness::note_write();
         // The first short write may be the last that fits; the second then says why.
         for _ in 0..2 {
             // SAFETY: the entry points into the chunk, whose memory does not move and which nobody writes to.
@@ -394,6 +395,7 @@ impl Disk for RingDisk {
         check_transfer(at, chunk.len());
         let step = Step::of(DiskOp::Write, &file.inner.name);
         step.reached(Moment::Before);
+        fairness::note_write();
         let work = fairness::begin();
         let written = file.inner.cached().and_then(|cached| names::write_all_at(cached, at, &chunk));
         written.map_err(|e| disk_error(DiskOp::Write, &file.inner.name, &e))?;
@@ -555,7 +557,11 @@ impl Disk for RingDisk {
     }
 
     async fn pause(&self) {
-        crate::fairness::rest().await;
+        fairness::rest().await;
+    }
+
+    async fn give_way(&self) {
+        fairness::give_way().await;
     }
 
     async fn space(&self) -> DiskResult<DiskSpace> {

@@ -5,6 +5,9 @@
 //! looked at, if the turn is over. Measured on a toy broker without flushes: p99.9 falls from 20-60 ms to 2-3 ms, and any turn
 //! between 50 and 1000 us does equally well; a durable commit wants a short one (`ring::TURN`).
 //!
+//! A commit passes through its executor about eight times, and each time waits for the piece of work that is under way. So beside
+//! writes, readers go on in small steps ([`give_way`], [`is_writing`]); alone they are faster in large ones.
+//!
 //! Work that nobody waits for (compaction) goes on in short steps with [`rest`] between them: at full speed on
 //! an executor that nobody else needs, and for a quarter of its time at most beside others.
 
@@ -26,6 +29,8 @@ const STEP_MAX: Duration = Duration::from_millis(1);
 thread_local! {
     /// When a piece of work last ended.
     static WORKED: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// When a write last began.
+    static WROTE: Cell<Option<Instant>> = const { Cell::new(None) };
     /// When background work last went on after a rest.
     static RESTED: Cell<Option<Instant>> = const { Cell::new(None) };
 }
@@ -48,6 +53,26 @@ impl Work {
         if ring::turn_is_over(now) {
             ring::visit().await;
         }
+    }
+}
+
+/// A write begins.
+pub(crate) fn note_write() {
+    WROTE.set(Some(Instant::now()));
+}
+
+/// Whether this executor has begun a write just now, so that somebody may wait for a commit. Behind a disk that takes longer the
+/// core's other work is a small part of that wait.
+#[must_use]
+pub fn is_writing() -> bool {
+    WROTE.get().is_some_and(|at| at.elapsed() < LATELY)
+}
+
+/// Beside writes, waits for a turn that has time left for a step of long work. Many futures of one task may wait here: they do not all
+/// go on in the same turn, as they would behind [`Work::end`].
+pub async fn give_way() {
+    while is_writing() && !ring::take_step(Instant::now()) {
+        ring::visit().await;
     }
 }
 

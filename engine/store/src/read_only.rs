@@ -70,6 +70,8 @@ impl Disk for ReadOnlyDisk {
     }
     async fn pause(&self) {}
 
+    async fn give_way(&self) {}
+
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File> {
         match File::open(self.path(name)) {
             Ok(file) => Ok(Rc::new((name.clone(), file))),

@@ -1,7 +1,7 @@
 //! One connection's socket and its outgoing half.
 //!
 //! Several ready replies go out with one `sendmsg`. There is no writer task as long as the socket
-//! takes what it is given: one is started when it would block, and ends when it has drained.
+//! takes what it is given: one is started when it would block or others must have a turn, and ends when it has drained.
 
 use std::cell::Cell;
 use std::io::ErrorKind;
@@ -13,7 +13,7 @@ use store::runtime::spawn;
 
 use super::Net;
 use super::socket::{AnySocket, Socket};
-use crate::runtime::{Client, Link, Outbox, Reason, begin_work, clock, fair};
+use crate::runtime::{Client, Link, Outbox, Reason, begin_work, clock, fair, is_writing};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
@@ -34,6 +34,13 @@ enum Sent {
 
 /// What a connection sends before others on its core have a turn, in bytes: an answer may hold fifty times as much.
 const SENT_AT_ONCE_MAX: usize = 2 * 1024 * 1024;
+
+/// The same while the core commits, which waits for it several times over. Readers alone would lose a third of their speed by that.
+const SENT_BESIDE_COMMITS_MAX: usize = 256 * 1024;
+
+fn sent_at_once_max() -> usize {
+    if is_writing() { SENT_BESIDE_COMMITS_MAX } else { SENT_AT_ONCE_MAX }
+}
 
 /// One client connection, on the core that serves it.
 pub(super) struct Conn {
@@ -152,14 +159,15 @@ impl Conn {
         self.socket.stop_receiving();
     }
 
-    fn send_ready(&self) -> Result<Sent, Reason> {
-        let mut at_once = 0;
+    /// Sends until others on the core must have a turn, behind `at_once` bytes that have just left.
+    fn send_ready(&self, mut at_once: usize) -> Result<Sent, Reason> {
+        let most = sent_at_once_max();
         loop {
-            if at_once >= SENT_AT_ONCE_MAX && !self.out.is_empty() {
+            if at_once >= most && !self.out.is_empty() {
                 self.blocked.set(true);
                 return Ok(Sent::Enough);
             }
-            match self.out.gather(|parts| self.socket.send(parts)) {
+            match self.out.gather(most, |parts| self.socket.send(parts)) {
                 None => break,
                 Some(Ok(n)) => {
                     self.note_sent(n);
@@ -196,17 +204,18 @@ impl Conn {
                 return;
             }
             let work = begin_work();
-            match written {
+            let sent = match written {
                 Ok(n) => {
                     self.marks.active_at.set(clock::now().mono);
                     self.marks.blocked_since.set(None);
                     self.note_sent(n);
                     self.blocked.set(false);
+                    n
                 }
                 Err(e) if e.kind() == ErrorKind::Interrupted => continue,
                 Err(_) => return self.close_now(Reason::Socket),
-            }
-            match self.send_ready() {
+            };
+            match self.send_ready(sent) {
                 Ok(Sent::All) => return,
                 Ok(Sent::Blocked | Sent::Enough) => fair(work).await,
                 Err(reason) => return self.close_now(reason),
@@ -216,7 +225,9 @@ impl Conn {
 
     fn poll_write_front(&self, cx: &mut Context<'_>) -> Poll<std::io::Result<usize>> {
         // Nothing left: closed meanwhile.
-        self.out.gather(|parts| self.socket.poll_send(cx, parts)).unwrap_or(Poll::Ready(Ok(0)))
+        self.out
+            .gather(sent_at_once_max(), |parts| self.socket.poll_send(cx, parts))
+            .unwrap_or(Poll::Ready(Ok(0)))
     }
 }
 
@@ -225,7 +236,7 @@ impl Link for Conn {
         if self.is_closed() || self.blocked.get() {
             return;
         }
-        match self.send_ready() {
+        match self.send_ready(0) {
             Ok(Sent::All) => {}
             Ok(sent) => {
                 self.net.counters.sends_blocked.add(u64::from(sent == Sent::Blocked));

@@ -19,7 +19,7 @@ pub use engine::node::{
 pub use engine::security::Who;
 pub use executor::CoreRuntime;
 pub use moving::MovingSocket;
-pub use store::fairness::{Work, begin as begin_work};
+pub use store::fairness::{Work, begin as begin_work, is_writing};
 
 /// Record bytes of an answer.
 pub type Piece = engine::node::Piece<CoreRuntime>;

@@ -22,9 +22,6 @@ use crate::node::measure::stages::Timed;
 /// Parts that one send takes at most.
 const PARTS_MAX: usize = 64;
 
-/// Bytes that one send takes at most.
-const SEND_BYTES_MAX: usize = 1024 * 1024;
-
 /// A reserved place in a connection's order of replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Slot(u64);
@@ -205,9 +202,9 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
     }
 
-    /// Hands the bytes that may leave now to `send`, at most 64 parts; `None` if there
+    /// Hands the bytes that may leave now to `send`, at most 64 parts and `bytes_max` (1 or more); `None` if there
     /// are none.
-    pub fn gather<T>(&self, send: impl FnOnce(&[IoSlice<'_>]) -> T) -> Option<T> {
+    pub fn gather<T>(&self, bytes_max: usize, send: impl FnOnce(&[IoSlice<'_>]) -> T) -> Option<T> {
         let queue = self.queue.borrow();
         let mut iov: SmallVec<[IoSlice<'_>; PARTS_MAX]> = SmallVec::new();
         let mut bytes = 0;
@@ -216,10 +213,11 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             let Some(reply) = place else { break };
             for index in part..reply.parts() {
                 let rest = &reply.part(index)[offset..];
+                let rest = &rest[..rest.len().min(bytes_max - bytes)];
                 offset = 0;
                 iov.push(IoSlice::new(rest));
                 bytes += rest.len();
-                if iov.len() == PARTS_MAX || bytes >= SEND_BYTES_MAX {
+                if iov.len() == PARTS_MAX || bytes == bytes_max {
                     break 'full;
                 }
             }
@@ -276,7 +274,7 @@ mod tests {
     }
 
     fn sendable(outbox: &Outbox<Vec<u8>>) -> Vec<u8> {
-        outbox.gather(|iov| iov.iter().flat_map(|s| s.to_vec()).collect()).unwrap_or_default()
+        outbox.gather(usize::MAX, |iov| iov.iter().flat_map(|s| s.to_vec()).collect()).unwrap_or_default()
     }
 
     #[test]
@@ -293,6 +291,20 @@ mod tests {
         assert_eq!(sendable(&outbox), b"wothree");
         outbox.advance(7, |_| {});
         assert!(outbox.is_empty());
+    }
+
+    #[test]
+    fn a_send_takes_no_more_than_it_may_and_the_next_goes_on_from_there() {
+        let outbox = Outbox::new(Rc::new(Buffers::<Vec<u8>>::new(1 << 20)));
+        outbox.reply(reply(b"one"));
+        outbox.reply(reply(b"a long one"));
+        let mut sends = Vec::new();
+        while let Some(sent) = outbox.gather(4, |iov| iov.iter().flat_map(|s| s.to_vec()).collect::<Vec<_>>())
+        {
+            outbox.advance(sent.len(), |_| {});
+            sends.push(String::from_utf8(sent).expect("text"));
+        }
+        assert_eq!(sends, ["onea", " lon", "g on", "e"]);
     }
 
     #[test]

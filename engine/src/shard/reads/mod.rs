@@ -5,6 +5,7 @@
 //! | `state` | what readers of a core share |
 //! | `glance` | what a reader would find, without reading it |
 //! | `read` | batches from an offset on: what a fetch gets |
+//! | `check` | whether what was read holds, in steps |
 //! | `fetched` | what a read gives, or why it cannot |
 //! | `aborted` | which aborted transactions a reader of committed records must know of |
 //! | `rebuild` | producers and transactions as they were earlier |
@@ -22,6 +23,7 @@
 //! | `probe` | whether a failing disk may be asked again |
 
 pub(super) mod aborted;
+pub(super) mod check;
 pub(super) mod fetched;
 pub(super) mod glance;
 pub(super) mod header_walk;

@@ -10,7 +10,6 @@ use super::source::SegmentSource;
 use crate::base::{Offset, PartitionKey, Site, buggify};
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Slice};
 use crate::log::index::AbortedTxn;
-use crate::log::intact::{self, Checked, Expectation};
 use crate::log::scan::{self, Budget, Damaged, Due, Located, Walk};
 use crate::partition::cursors::Cursor;
 use crate::partition::hosted::{Partition, SwapState};
@@ -354,7 +353,7 @@ impl<D: Disk> Shard<D> {
                 return Err(Damaged { position: start }.into());
             }
             if run.bytes > 0 {
-                let checked = self.check_run(key, &slices, &source, (start, first), run.bytes)?;
+                let checked = self.check_run(&slices, &source, (start, first), run.bytes).await?;
                 if checked.bytes == 0 && hint.0 > least.0 {
                     (hint, known) = (least, None);
                     continue;
@@ -384,21 +383,6 @@ impl<D: Disk> Shard<D> {
             let (bytes, full) = (run.bytes, run.full);
             return Ok(Cold::Batches { slices: first_bytes(slices, bytes), bytes, next, full });
         }
-    }
-
-    /// How far a run of batches, with the position and the first offset of the first, is what the log vouches for.
-    fn check_run(
-        &self,
-        key: PartitionKey,
-        slices: &[Slice<D::Chunk>],
-        source: &SegmentSource<D>,
-        (start, next): (u64, Offset),
-        bytes: usize,
-    ) -> Result<Checked, FetchError> {
-        let partition = self.hosted(key)?;
-        let expectation =
-            Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
-        Ok(intact::check(slices, start, source.end, bytes, expectation))
     }
 
     /// The position and the first offset of the first batch that holds `target` or lies behind it; the segment's

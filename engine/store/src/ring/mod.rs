@@ -32,7 +32,7 @@ pub(crate) use guest::{blocking, host, is_linked};
 pub use ops::Readiness;
 pub(crate) use ops::{UnderWay, in_flight};
 pub use tasks::spawn;
-pub(crate) use tasks::{turn_is_over, visit};
+pub(crate) use tasks::{take_step, turn_is_over, visit};
 pub(crate) use timers::Sleep;
 
 use ops::Op;

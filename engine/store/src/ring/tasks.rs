@@ -29,6 +29,8 @@ thread_local! {
     static YIELDED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
     /// When this turn of the tasks ends.
     static TURN_ENDS: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// Whether somebody has taken a step of long work in it.
+    static STEPPED: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Wakes {
@@ -85,6 +87,7 @@ pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
 pub(super) fn run(turn: Duration) {
     let ends = Instant::now() + turn;
     TURN_ENDS.set(Some(ends));
+    STEPPED.set(false);
     while let Some(task) = READY.with_borrow_mut(VecDeque::pop_front) {
         task.run();
         if Instant::now() >= ends {
@@ -101,6 +104,11 @@ pub(super) fn are_ready() -> bool {
 /// Whether the ring should have its turn.
 pub(crate) fn turn_is_over(now: Instant) -> bool {
     TURN_ENDS.get().is_none_or(|ends| now >= ends)
+}
+
+/// Whether a step of long work may begin. The first of a turn always may: on a slow machine the turn is over before anybody asks.
+pub(crate) fn take_step(now: Instant) -> bool {
+    !STEPPED.replace(true) || !turn_is_over(now)
 }
 
 /// Waits until the ring was looked at.
