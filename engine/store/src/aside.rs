@@ -1,8 +1,8 @@
-//! Work that computes for long, on threads beside the executors.
+//! Work that would hold up an executor, on threads beside it.
 //!
 //! | | thread of an executor | glommio's blocking threads | these |
 //! |---|---|---|---|
-//! | for | everything that ends at once | what blocks in the kernel: names, flushes | what computes for milliseconds: codecs |
+//! | for | everything that ends at once | what blocks in the kernel: names, flushes | what computes for milliseconds: codecs; on others of their own, what fills the page cache |
 //! | priority | usual | usual | [`NICENESS`] lower |
 //!
 //! With a priority of their own an executor that wakes has its CPU at once, also where the machine has no core more
@@ -19,6 +19,9 @@ const NICENESS: i32 = 10;
 /// Threads for each CPU, so that a large piece of work on each does not stop the small ones.
 const THREADS_PER_CPU: usize = 2;
 
+/// Threads for each CPU that read: so many transfers keep a slow disk busy.
+const READERS_PER_CPU: usize = 4;
+
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Where the value of a job is left, and who waits for it.
@@ -31,6 +34,20 @@ struct Slot<T> {
 ///
 /// An executor must not end while it waits here: its waker would be called after it.
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
+    static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
+    give(JOBS.get_or_init(|| start_threads("aside", THREADS_PER_CPU)), work)
+}
+
+/// As [`run`], for work that also waits for a disk: no codec stands in line behind it.
+pub(crate) fn read<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
+    static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
+    give(JOBS.get_or_init(|| start_threads("page-cache", READERS_PER_CPU)), work)
+}
+
+fn give<T: Send + 'static>(
+    jobs: &'static Sender<Job>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = T> {
     let slot = Arc::new(Mutex::new(Slot { value: None, waker: None }));
     let there = slot.clone();
     let job = Box::new(move || {
@@ -43,7 +60,7 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl
             waker.wake();
         }
     });
-    if let Err(mpsc::SendError(job)) = jobs().send(job) {
+    if let Err(mpsc::SendError(job)) = jobs.send(job) {
         // No thread could be started: it takes this one's time then.
         job();
     }
@@ -59,31 +76,28 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl
     })
 }
 
-/// The queue of the threads, which are started with it.
-fn jobs() -> &'static Sender<Job> {
-    static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
-    JOBS.get_or_init(|| {
-        let (sender, receiver) = mpsc::channel();
-        let receiver = Arc::new(Mutex::new(receiver));
-        // Whoever asks first is an executor's thread, bound to a CPU, and a new thread is where its maker is.
-        let cpus = rustix::thread::sched_getaffinity(Some(rustix::process::getpid())).ok();
-        let count = cpus.map_or(1, |cpus| cpus.count() as usize);
-        for _ in 0..count * THREADS_PER_CPU {
-            let receiver = receiver.clone();
-            let serve = move || {
-                if let Some(cpus) = &cpus {
-                    let _ = rustix::thread::sched_setaffinity(None, cpus);
-                }
-                serve(&receiver);
-            };
-            let started = std::thread::Builder::new().name("aside".to_owned()).spawn(serve);
-            if let Err(error) = started {
-                tracing::warn!(%error, "no thread for work beside the cores");
-                break;
+/// Starts so many threads for each CPU; their queue.
+fn start_threads(name: &str, per_cpu: usize) -> Sender<Job> {
+    let (sender, receiver) = mpsc::channel();
+    let receiver = Arc::new(Mutex::new(receiver));
+    // Whoever asks first is an executor's thread, bound to a CPU, and a new thread is where its maker is.
+    let cpus = rustix::thread::sched_getaffinity(Some(rustix::process::getpid())).ok();
+    let count = cpus.map_or(1, |cpus| cpus.count() as usize);
+    for _ in 0..count * per_cpu {
+        let receiver = receiver.clone();
+        let serve = move || {
+            if let Some(cpus) = &cpus {
+                let _ = rustix::thread::sched_setaffinity(None, cpus);
             }
+            serve(&receiver);
+        };
+        let started = std::thread::Builder::new().name(name.to_owned()).spawn(serve);
+        if let Err(error) = started {
+            tracing::warn!(%error, "no thread for work beside the cores");
+            break;
         }
-        sender
-    })
+    }
+    sender
 }
 
 fn serve(jobs: &Mutex<Receiver<Job>>) {

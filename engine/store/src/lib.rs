@@ -6,7 +6,7 @@
 //! | `ring` | one ring a core, and the tasks that wait for it; glommio beside them |
 //! | [`large_pages`] | large pages under what transfers use |
 //! | [`fairness`] | gives the ring its turn |
-//! | [`aside`] | what computes for long, on threads beside the executors |
+//! | [`aside`] | what would hold up an executor, on threads beside it |
 //! | [`heap`] | gives back what the heap no longer uses |
 //! | [`lend`] | record bytes lent to another core |
 //! | `memory` | one registered region per executor |

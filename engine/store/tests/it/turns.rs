@@ -72,3 +72,27 @@ fn writes_go_on_between_the_steps_of_one_task() {
         writes.cancel().await;
     });
 }
+
+/// Bytes that this thread has asked a device for.
+fn read_by_this_thread() -> usize {
+    let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+    counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+}
+
+/// The executor took the new pages itself, and producers waited for 25 ms where those come from the machine's host.
+#[test]
+fn the_page_cache_is_filled_by_another_thread() {
+    let dir = real_dir();
+    on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
+        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+        let file = disk.open(&FileName::new("f"), Open::OrCreate).await.unwrap();
+        let mut buf = disk.take(IO_BYTES_MAX).unwrap();
+        buf.fill(7);
+        disk.write(&file, 0, disk.seal(buf, IO_BYTES_MAX)).await.unwrap();
+        let before = read_by_this_thread();
+        let chunk = disk.read_cached(&file, 0, IO_BYTES_MAX).await.unwrap();
+        let here = read_by_this_thread() - before;
+        assert!(chunk[..] == [7; IO_BYTES_MAX]);
+        assert!(here < IO_BYTES_MAX, "{here} bytes were read by the executor");
+    });
+}
