@@ -221,10 +221,10 @@ fn the_reserve_that_is_given_up_is_not_spent_on_new_records() {
     });
     until("its bytes", || broker.metric_of_cores("ringlog_disk_free_bytes")[0] > BALLAST);
     until("a higher floor", || broker.metric_of_cores("ringlog_disk_floor_bytes") == [13 * MIB + BALLAST; 2]);
+    // Up to 3 MiB are free above that floor. Those are the producers', and they take all that they get.
+    let large = batch(&[&[7; 250_000]]);
     for partition in [0, 1] {
-        until("a refusal", || {
-            client.produce("t", partition, -1, &batch(&[b"x"])).0 == ErrorCode::KafkaStorageError
-        });
+        until("a refusal", || client.produce("t", partition, -1, &large).0 == ErrorCode::KafkaStorageError);
     }
     assert!(disk.free() > BALLAST, "{} bytes are left", disk.free());
     assert_eq!(delete_records(&mut client, 0), ErrorCode::None);
