@@ -161,3 +161,44 @@ fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
     }
     process.stop();
 }
+
+/// Such batches go straight to a segment whose file was another one's, and the journal's flush stands for both. One
+/// producer on one core: anybody else's flush would empty the disk's cache for it, and hide one that is missing.
+#[test]
+fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took() {
+    let Some(mut rig) = Rig::with(Fault::PowerLoss) else { return };
+    let settings = [&SETTINGS[..], &["log.retention.check.interval.ms=50"]].concat();
+    let process = Process::start(&rig.data(), "0", &settings);
+    let mut client = process.client();
+    // Files below 1 MiB are not kept. One of these holds 23 records.
+    let segments = ("segment.bytes", "1500000");
+    let brief = [segments, ("retention.bytes", "1"), ("file.delete.delay.ms", "0")];
+    assert_eq!(client.create_topic("old", 1, &brief), ErrorCode::None);
+    assert_eq!(client.create_topic("t", 1, &[segments]), ErrorCode::None);
+    let value = |offset: i64| vec![offset as u8; 64_000];
+    let mut end = 0;
+    let mut append = |client: &mut Client| {
+        assert_eq!(client.produce("t", 0, -1, &batch(&[&value(end)])), (ErrorCode::None, end));
+        end += 1;
+    };
+    (0..20).for_each(|_| append(&mut client));
+    for _ in 0..30 {
+        assert_eq!(client.produce("old", 0, -1, &batch(&[&value(255)])).0, ErrorCode::None);
+    }
+    until("a file is kept", || process.metric("ringlog_reusable_bytes") > 0);
+    (0..8).for_each(|_| append(&mut client));
+    until("the next segment has taken it", || process.metric("ringlog_reusable_bytes") == 0);
+    // Beyond the flushes of the roll.
+    (0..10).for_each(|_| append(&mut client));
+    rig.cut_power();
+    process.kill();
+    let process = Process::start(&rig.after_power_cut(), "0", &SETTINGS);
+    let mut client = process.client();
+    assert_eq!(client.list_offset("t", 0, -1).offset, end, "the end of what was acknowledged");
+    for offset in end - 20..end {
+        let (error, _, records) = client.fetch("t", 0, offset, Want::default());
+        assert_eq!(error, ErrorCode::None);
+        assert!(values(&records)[0] == (offset, value(offset)), "the record at {offset} is another");
+    }
+    process.stop();
+}
