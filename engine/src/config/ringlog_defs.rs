@@ -173,6 +173,14 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed(),
     Def::new(
+        "server.plain_ring",
+        Kind::Bool,
+        Some("false"),
+        "Whether cores ask nothing of io_uring that Linux 5.8 has not. Kernels before 5.19 get that by themselves; on a newer one \
+         it is a way around a fault of the kernel's, and a way to measure.",
+    )
+    .fixed(),
+    Def::new(
         "server.read_only",
         Kind::Bool,
         Some("false"),

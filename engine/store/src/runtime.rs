@@ -131,6 +131,8 @@ pub struct Started {
     pub pool_bytes: usize,
     /// Whether the pool is registered with the ring. It needs its size of lockable memory; without it transfers map their pages each time (a 4 KiB read 116 instead of 82 us).
     pub registered: bool,
+    /// Whether its ring is a plain one: as it was asked for, or because the kernel is older than 5.19.
+    pub plain_ring: bool,
 }
 
 /// A running executor.
@@ -201,7 +203,7 @@ where
                     return None;
                 }
             };
-            let _ = report.send(Ok(Started { pool_bytes, registered }));
+            let _ = report.send(Ok(Started { pool_bytes, registered, plain_ring: ring.is_plain() }));
             let value = executor.run(ring::host(async move { with_watch(main()).await }));
             Pool::abandon();
             ring.end(DISK_WAIT);

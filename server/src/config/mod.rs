@@ -51,6 +51,8 @@ pub struct Config {
     pub warning: Option<String>,
     /// CPUs, one executor each.
     pub cores: Cores,
+    /// `server.plain_ring`.
+    pub plain_ring: bool,
     /// `server.read_only`.
     pub read_only: bool,
     /// `server.stop_ms`.
@@ -158,6 +160,7 @@ impl Config {
                 let text = text("server.cores");
                 Refused(format!("invalid value {text:?} for server.cores: write auto, all, or 0,2-3"))
             })?,
+            plain_ring: text("server.plain_ring").eq_ignore_ascii_case("true"),
             read_only: text("server.read_only").eq_ignore_ascii_case("true"),
             stop: ms("server.stop_ms"),
             tick: ms("server.tick_ms"),

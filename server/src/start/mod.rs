@@ -347,6 +347,9 @@ fn start_cores(
              raise it with `ulimit -l` to three times memory.pool_bytes"
         );
     }
+    if cores.iter().any(|c| c.started().plain_ring) {
+        tracing::info!("cores have plain rings: Linux is older than 5.19, or server.plain_ring is set");
+    }
     Ok(cores)
 }
 
@@ -376,6 +379,7 @@ where
         name: format!("core-{id}"),
         cpu,
         pool_bytes: shared.config.pool_bytes_per_core(usize::from(shared.setup.cores)),
+        plain_ring: shared.config.plain_ring,
         ..ExecutorSettings::default()
     };
     Ok(store::runtime::start(settings, main)?)

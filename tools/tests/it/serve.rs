@@ -180,17 +180,29 @@ fn stop_under_load(broker: &mut Process, signals: impl FnOnce(&Process)) -> (Exi
     })
 }
 
-#[test]
-fn sigterm_while_producers_run_drains_and_keeps_what_was_acknowledged() {
+/// What the first of two brokers said.
+fn drains_and_keeps_what_was_acknowledged(set: &[&str]) -> String {
     let dir = directory();
     let data = dir.path().join("data");
-    let mut broker = start(&data, &[]);
+    let mut broker = start(&data, set);
     let (status, acked) = stop_under_load(&mut broker, |broker| broker.signal(Signal::TERM));
     assert_eq!(status.code(), Some(0));
-    let again = start(&data, &[]);
+    let again = start(&data, set);
     for (partition, acked) in (0..).zip(&acked) {
         all_are_there(again.addr, partition, acked);
     }
+    broker.said()
+}
+
+#[test]
+fn sigterm_while_producers_run_drains_and_keeps_what_was_acknowledged() {
+    drains_and_keeps_what_was_acknowledged(&[]);
+}
+
+#[test]
+fn a_broker_on_the_ring_of_older_kernels_drains_too() {
+    let said = drains_and_keeps_what_was_acknowledged(&["server.plain_ring=true"]);
+    assert!(said.contains("cores have plain rings"), "{said}");
 }
 
 #[test]

@@ -100,6 +100,10 @@ impl Ring {
         self.uring.borrow().register(regions)
     }
 
+    pub(crate) fn is_plain(&self) -> bool {
+        self.uring.borrow().is_plain
+    }
+
     fn hear_wakes(&self) {
         tasks::with_wakes(|event| self.uring.borrow_mut().hear_wakes(event));
     }

@@ -63,8 +63,8 @@ pub(super) struct Uring {
     ring: IoUring,
     /// What found the ring full.
     queue: VecDeque<squeue::Entry>,
-    /// Whether a wait may have a limit of its own (Linux 5.11).
-    limits_waits: bool,
+    /// A wait of such a ring has no limit of its own.
+    pub(super) is_plain: bool,
     /// The limit of a wait, where it must be an operation.
     limit: Box<Timespec>,
     /// Where the count of wakes from other threads is read to.
@@ -74,29 +74,27 @@ pub(super) struct Uring {
 
 impl Uring {
     /// A ring for this thread alone. The kernel does what is left to do for it when the thread asks, never in between
-    /// (Linux 6.1); older ones have a plain ring.
+    /// (Linux 6.1), or at least without interrupting it (5.19). Older ones have a plain ring.
+    ///
+    /// Not glommio's rings, though they serve those kernels too: what ours saves is the way through glommio's scheduler, on any
+    /// kernel, and a second disk and network that only old machines run would be the ones that nobody tests.
     pub(super) fn open() -> io::Result<Uring> {
-        let plain = || IoUring::builder().setup_cqsize(COMPLETIONS).clone();
-        let ring = plain()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .setup_taskrun_flag()
-            .build(ENTRIES)
-            .or_else(|_| plain().setup_coop_taskrun().setup_taskrun_flag().build(ENTRIES))
-            .or_else(|_| plain().build(ENTRIES))?;
-        Ok(Uring::new(ring))
+        let told = || IoUring::builder().setup_cqsize(COMPLETIONS).setup_taskrun_flag().clone();
+        let ring = told().setup_single_issuer().setup_defer_taskrun().build(ENTRIES);
+        match ring.or_else(|_| told().setup_coop_taskrun().build(ENTRIES)) {
+            Ok(ring) => Ok(Uring::new(ring, false)),
+            Err(_) => Uring::open_plain(),
+        }
     }
 
     /// A ring as Linux 5.8 has it.
     pub(super) fn open_plain() -> io::Result<Uring> {
-        let ring = IoUring::builder().setup_cqsize(COMPLETIONS).build(ENTRIES)?;
-        Ok(Uring { limits_waits: false, ..Uring::new(ring) })
+        Ok(Uring::new(IoUring::builder().setup_cqsize(COMPLETIONS).build(ENTRIES)?, true))
     }
 
-    fn new(ring: IoUring) -> Uring {
-        let limits_waits = ring.params().is_feature_ext_arg();
+    fn new(ring: IoUring, is_plain: bool) -> Uring {
         let (limit, wakes) = (Box::default(), Box::default());
-        Uring { ring, queue: VecDeque::new(), limits_waits, limit, wakes, watches_guest: false }
+        Uring { ring, queue: VecDeque::new(), is_plain, limit, wakes, watches_guest: false }
     }
 
     pub(super) fn register(&self, regions: &[libc::iovec]) -> bool {
@@ -180,7 +178,7 @@ impl Uring {
         if limit == Duration::MAX {
             return self.ring.submit_and_wait(1);
         }
-        if self.limits_waits {
+        if !self.is_plain {
             let limit = Timespec::from(limit);
             return self.ring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&limit));
         }
