@@ -391,6 +391,10 @@ impl Disk for SimDisk {
 
     async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         let chunk = self.read(file, at, len).await?;
+        let late = self.world().inner.faults.borrow().cache_late;
+        if !late.is_zero() {
+            self.world().sleep(late).await;
+        }
         self.storage(|s| s.counters.bytes_read_cached += chunk.len() as u64);
         Ok(if self.world().inner.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
     }

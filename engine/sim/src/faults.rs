@@ -37,8 +37,10 @@ pub struct Faults {
     /// Writes of segments and their indexes put the right bytes in the wrong place of their file, or nowhere,
     /// this often in a million.
     pub stray_ppm: u32,
-    /// What is read by way of the system's memory has a wrong byte.
+    /// What is read by way of the system's memory has a wrong byte …
     pub cache_rots: bool,
+    /// … or takes so much longer: the machine has no idle CPU.
+    pub cache_late: Duration,
     /// A flush takes so much longer.
     pub flushes_late: Duration,
     /// A read does.

@@ -281,7 +281,7 @@ pub trait Disk: Clone + 'static {
     /// what is the writer's ([`WRITER_SHARE`]) waits for some.
     async fn read(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk>;
     /// As `read`, by way of the system's memory, where the bytes stay as long as that has room. It says nothing of what the disk
-    /// holds now.
+    /// holds now, and may wait for a CPU that nobody else wants.
     async fn read_cached(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk> {
         self.read(file, at, len).await
     }

@@ -3,12 +3,13 @@
 //! | | thread of an executor | glommio's blocking threads | these |
 //! |---|---|---|---|
 //! | for | everything that ends at once | what blocks in the kernel: names, flushes | what computes for milliseconds: codecs; on others of their own, what fills the page cache |
-//! | priority | usual | usual | [`NICENESS`] lower |
+//! | priority | usual | usual | [`NICENESS`] lower; the others run only where a CPU is idle |
 //!
 //! With a priority of their own an executor that wakes has its CPU at once, also where the machine has no core more
 //! than it has executors.
 
 use std::future::{Future, poll_fn};
+use std::io;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
@@ -35,13 +36,15 @@ struct Slot<T> {
 /// An executor must not end while it waits here: its waker would be called after it.
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
     static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
-    give(JOBS.get_or_init(|| start_threads("aside", THREADS_PER_CPU)), work)
+    give(JOBS.get_or_init(|| start_threads("aside", THREADS_PER_CPU, be_nice)), work)
 }
 
-/// As [`run`], for work that also waits for a disk: no codec stands in line behind it.
-pub(crate) fn read<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> {
+/// As [`run`], for work that nobody may wait behind: it gets next to nothing of a busy CPU. It may wait for a disk.
+pub(crate) fn when_idle<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = T> {
     static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
-    give(JOBS.get_or_init(|| start_threads("page-cache", READERS_PER_CPU)), work)
+    give(JOBS.get_or_init(|| start_threads("page-cache", READERS_PER_CPU, be_idle)), work)
 }
 
 fn give<T: Send + 'static>(
@@ -76,8 +79,24 @@ fn give<T: Send + 'static>(
     })
 }
 
-/// Starts so many threads for each CPU; their queue.
-fn start_threads(name: &str, per_cpu: usize) -> Sender<Job> {
+fn be_nice() -> io::Result<()> {
+    rustix::process::nice(NICENESS)?;
+    Ok(())
+}
+
+/// A thread that is only nice may end its time slice, a millisecond and more, before a core that has woken runs.
+fn be_idle() -> io::Result<()> {
+    // SAFETY: plain numbers, of which zero is the one priority that this policy has.
+    let priority: libc::sched_param = unsafe { std::mem::zeroed() };
+    // SAFETY: it reads the priority, and changes this thread alone.
+    match unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const priority) } {
+        0 => Ok(()),
+        _ => be_nice(),
+    }
+}
+
+/// Starts so many threads for each CPU, each of which calls `stand_back` first; their queue.
+fn start_threads(name: &str, per_cpu: usize, stand_back: fn() -> io::Result<()>) -> Sender<Job> {
     let (sender, receiver) = mpsc::channel();
     let receiver = Arc::new(Mutex::new(receiver));
     // Whoever asks first is an executor's thread, bound to a CPU, and a new thread is where its maker is.
@@ -88,6 +107,9 @@ fn start_threads(name: &str, per_cpu: usize) -> Sender<Job> {
         let serve = move || {
             if let Some(cpus) = &cpus {
                 let _ = rustix::thread::sched_setaffinity(None, cpus);
+            }
+            if let Err(error) = stand_back() {
+                tracing::debug!(%error, "work beside the cores has their priority");
             }
             serve(&receiver);
         };
@@ -101,9 +123,6 @@ fn start_threads(name: &str, per_cpu: usize) -> Sender<Job> {
 }
 
 fn serve(jobs: &Mutex<Receiver<Job>>) {
-    if let Err(error) = rustix::process::nice(NICENESS) {
-        tracing::debug!(%error, "work beside the cores has their priority");
-    }
     loop {
         // The lock is held while waiting: the others wait for it instead.
         let job = lock(jobs).recv();

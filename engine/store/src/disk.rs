@@ -23,7 +23,6 @@ use futures_channel::oneshot;
 use io_uring::types::FsyncFlags;
 use io_uring::{opcode, squeue};
 
-use crate::aside;
 use crate::chunk::{Buf, Chunk};
 use crate::failpoint::{Moment, Step};
 use crate::fairness;
@@ -32,6 +31,7 @@ use crate::file::{File, OpenFile, disk_error};
 use crate::in_place;
 use crate::memory::Memory;
 use crate::names::{self, Small};
+use crate::page_cache;
 use crate::pool::{Pool, PoolStats};
 use crate::ring::{self, Ring, Sleep, UnderWay, spawn};
 use crate::watch::within;
@@ -427,22 +427,15 @@ impl Disk for RingDisk {
         self.read_into(file, at, len, buf).await
     }
 
-    /// The file is opened anew for it, a tenth of what the copy costs: one that stayed open would take a second descriptor.
-    ///
-    /// Not by the ring, which would take new pages on this thread, for all reads of a turn at once: where a machine must ask its host
-    /// for them, producers waited for 25 ms.
     async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         check_transfer(at, len);
         let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
-        let mut buf = memory(&self.inner.pool, credit).await;
-        let Ok(fd) = names::open_cached(file.inner.fd()) else {
-            return self.read_into(file, at, len, buf).await;
-        };
-        let read = aside::read(move || names::read_at(fd, at, len));
-        let bytes = self.in_time(DiskOp::Read, &file.inner.name, read).await?;
-        fairness::give_way().await;
-        buf[..bytes.len()].copy_from_slice(&bytes);
-        Ok(Chunk::sealed(buf, bytes.len()))
+        let buf = memory(&self.inner.pool, credit).await;
+        match self.in_time(DiskOp::Read, &file.inner.name, page_cache::read(file, at, len, buf)).await? {
+            Ok(chunk) => Ok(chunk),
+            // Perhaps only a descriptor was lacking; else the disk says itself what is wrong.
+            Err(buf) => self.read_into(file, at, len, buf).await,
+        }
     }
 
     async fn read_beside(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {

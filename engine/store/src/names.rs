@@ -27,21 +27,6 @@ pub(crate) fn open_cached(file: impl AsFd) -> io::Result<OwnedFd> {
     Ok(OpenOptions::new().read(true).write(true).open(path)?.into())
 }
 
-/// So many bytes from a position on; fewer at the end of the file.
-pub(crate) fn read_at(file: impl AsFd, at: u64, len: usize) -> io::Result<Vec<u8>> {
-    let (mut bytes, mut filled) = (vec![0; len], 0);
-    while filled < len {
-        match rustix::io::pread(&file, &mut bytes[filled..], at + filled as u64) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(e) => return Err(e.into()),
-        }
-    }
-    bytes.truncate(filled);
-    Ok(bytes)
-}
-
 /// Writes all of this at a position.
 pub(crate) fn write_all_at(file: impl AsFd, mut at: u64, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {

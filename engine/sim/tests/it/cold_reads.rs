@@ -81,6 +81,22 @@ fn nobody_uses_it_where_the_disk_is_fast_or_it_is_turned_off() {
 }
 
 #[test]
+fn readers_go_back_to_the_disk_for_a_while_where_the_machine_has_no_time_for_the_systems_memory() {
+    behind(true, async |w, shard| {
+        w.faults(|f| f.reads_late = SLOW);
+        pass(w, shard).await;
+        w.faults(|f| f.cache_late = 20 * SLOW);
+        pass(w, shard).await;
+        pass(w, shard).await;
+        w.faults(|f| f.cache_late = Duration::ZERO);
+        let (read, cached) = pass(w, shard).await;
+        assert!(read >= 4 && cached == 0, "{cached} of {read} tenths");
+        w.sleep(Duration::from_secs(60)).await;
+        assert!(pass(w, shard).await.1 >= 4, "it is tried again");
+    });
+}
+
+#[test]
 fn what_rots_in_the_systems_memory_is_read_from_the_disk_and_is_no_damage() {
     behind(true, async |w, shard| {
         w.faults(|f| f.reads_late = SLOW);

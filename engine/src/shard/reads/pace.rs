@@ -13,14 +13,23 @@ const SLOW_STEP: Duration = Duration::from_micros(500);
 /// No read counts as longer: a few that a busy machine held up say nothing.
 const COUNTED_MAX: Duration = Duration::from_millis(50);
 
-/// The means follow the last so many reads, 256 MiB. A moment's verdict would last, for reads by way of the system's memory are not
-/// counted.
+/// The means follow the last so many reads, 256 MiB. A moment's verdict would last, for reads by way of the system's memory say
+/// nothing of the disk.
 const READS: u32 = 1024;
 
 /// Fewer say nothing.
 const READS_MIN: u32 = 32;
 
-/// Means over the last direct reads of a page.
+/// The system's memory is read in idle CPU time. Where a page of it takes so many times as long as one of the disk, there is none …
+const STARVED_TIMES: u32 = 2;
+
+/// … as a mean over so many pages …
+const CACHED_READS: u32 = 128;
+
+/// … and all read directly for so long.
+const STARVED_FOR: Duration = Duration::from_secs(10);
+
+/// Means over the last direct reads of a page, and over the others.
 #[derive(Default, Debug)]
 pub(crate) struct Pace {
     reads: u32,
@@ -29,18 +38,40 @@ pub(crate) struct Pace {
     /// From one page to the next, while any is asked for.
     step: Duration,
     last: Instant,
+    /// As `step` and `last`, by way of the system's memory.
+    cached_step: Duration,
+    cached_last: Instant,
+    starved_until: Instant,
+}
+
+/// The mean of so many times, the last of which is `time`.
+fn with(mean: Duration, count: u32, time: Duration) -> Duration {
+    (mean * (count - 1) + time) / count
 }
 
 impl Pace {
     pub(super) fn note(&mut self, began: Instant, now: Instant) {
         self.reads = (self.reads + 1).min(READS);
-        let with =
-            |mean: Duration, from| (mean * (self.reads - 1) + now.since(from).min(COUNTED_MAX)) / self.reads;
-        (self.answer, self.step) = (with(self.answer, began), with(self.step, began.max(self.last)));
+        self.answer = with(self.answer, self.reads, now.since(began).min(COUNTED_MAX));
+        self.step = with(self.step, self.reads, now.since(began.max(self.last)).min(COUNTED_MAX));
         self.last = now;
     }
 
-    pub(super) fn is_slow(&self) -> bool {
+    pub(super) fn note_cached(&mut self, began: Instant, now: Instant) {
+        // One page that was held up adds half of the disk's step at most. A fixed limit would hide pages that come late together.
+        let took = now.since(began.max(self.cached_last)).min(self.step * CACHED_READS / 2);
+        self.cached_step = with(self.cached_step, CACHED_READS, took);
+        self.cached_last = now;
+        if self.cached_step > self.step * STARVED_TIMES {
+            (self.cached_step, self.starved_until) = (Duration::ZERO, now.after(STARVED_FOR));
+        }
+    }
+
+    pub(super) fn favours_cache(&self, now: Instant) -> bool {
+        self.is_slow() && now >= self.starved_until
+    }
+
+    fn is_slow(&self) -> bool {
         self.reads >= READS_MIN && self.answer > SLOW_ANSWER && self.step > SLOW_STEP
     }
 }
@@ -68,6 +99,19 @@ mod tests {
         assert!(is_slow(1000, 8000));
         assert!(!is_slow(130, 3000), "a long queue at 2 GB/s");
         assert!(!is_slow(20_000, 400), "a reader that is far away");
+    }
+
+    #[test]
+    fn one_page_that_is_held_up_keeps_nobody_from_the_systems_memory() {
+        let mut pace = Pace::default();
+        read(&mut pace, 2000, 1000, 8000);
+        let mut now = pace.last;
+        for took_ms in [1; 500].into_iter().chain([900]).chain([1; 10]) {
+            let began = now;
+            now = began.after(Duration::from_millis(took_ms));
+            pace.note_cached(began, now);
+            assert!(pace.favours_cache(now));
+        }
     }
 
     /// A few late pages turned readers of a disk that gave 2 GB/s to the system's memory for good, at a quarter of that.

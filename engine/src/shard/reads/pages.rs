@@ -154,8 +154,9 @@ impl<D: Disk> Shard<D> {
             false => self.inner.disk.read(file, at, IO_BYTES_MAX).await?,
         };
         let mut state = self.inner.state.borrow_mut();
-        if !is_cached {
-            state.reading.pace.note(began, self.inner.disk.now());
+        match is_cached {
+            true => state.reading.pace.note_cached(began, self.inner.disk.now()),
+            false => state.reading.pace.note(began, self.inner.disk.now()),
         }
         if chunk.len() == IO_BYTES_MAX && state.by_key(id.key).is_some_and(|p| p.revision == id.revision) {
             state.reading.pages.keep(id, chunk.clone(), self.inner.disk.pool_size());

@@ -257,14 +257,16 @@ impl<D: Disk> Shard<D> {
         self.read_intact(key, from, budget, (hints, false)).await
     }
 
-    /// Whether a read goes by way of the system's memory. To fill that takes three times the CPU time of a direct read, which
-    /// producers would pay for: so what is read once does not, and the second reader of a slow disk does it for all behind it.
+    /// Whether a read goes by way of the system's memory. To fill that takes three times the CPU time of a direct read, and
+    /// memory that others had: so what is read once does not, and the second reader of a slow disk does it for all behind it.
     fn may_read_cached(&self, key: PartitionKey, from: Offset) -> bool {
+        let now = self.inner.disk.now();
         let is_worth = |partition: Ref<'_, Partition<D>>| {
-            !partition.cursors.doubts_cache && partition.cursors.is_read_again(from, self.inner.disk.now())
+            !partition.cursors.doubts_cache && partition.cursors.is_read_again(from, now)
         };
-        let is_slow = || self.inner.state.borrow().reading.pace.is_slow() || buggify(Site::SlowDisk);
-        self.inner.settings.caches_reads && self.hosted(key).is_ok_and(is_worth) && is_slow()
+        let is_faster =
+            || self.inner.state.borrow().reading.pace.favours_cache(now) || buggify(Site::SlowDisk);
+        self.inner.settings.caches_reads && self.hosted(key).is_ok_and(is_worth) && is_faster()
     }
 
     fn doubt_cache(&self, key: PartitionKey) {

@@ -5,6 +5,7 @@
 mod common;
 mod contract;
 mod flushes;
+mod page_cache;
 mod pool;
 mod stress;
 mod turns;

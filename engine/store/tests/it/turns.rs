@@ -1,18 +1,26 @@
 //! Tasks and the ring have their turns.
 
 use std::cell::Cell;
+use std::future::poll_fn;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
-use futures_util::future::join_all;
-use store::runtime::{ExecutorSettings, sleep, spawn, start};
+use futures_util::future::{Either, join_all, poll_immediate, select};
+use store::runtime::{ExecutorSettings, Readiness, sleep, spawn, start};
 use store::{DiskSettings, RingDisk, fairness};
 
 use crate::common::{on_executor, real_dir};
 
-fn on_core<F: Future<Output = ()> + 'static>(job: impl FnOnce() -> F + Send + 'static) {
-    start(ExecutorSettings::default(), job).expect("an executor").join().expect("it ends");
+/// With the ring of this kernel, and with one that older kernels have.
+fn on_core<F: Future<Output = ()> + 'static>(job: fn() -> F) {
+    for plain_ring in [false, true] {
+        let settings = ExecutorSettings { plain_ring, ..ExecutorSettings::default() };
+        start(settings, job).expect("an executor").join().expect("it ends");
+    }
 }
 
 #[test]
@@ -26,16 +34,49 @@ fn who_lets_the_ring_have_its_turn_goes_on_though_nothing_else_happens() {
     });
 }
 
+/// Counted in steps of others and not in time, which the machine may take away at any moment.
 #[test]
-fn one_that_always_works_keeps_no_timer_from_its_time() {
+fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
+    const WORKERS: u32 = 50;
+    const WAIT: Duration = Duration::from_millis(3);
     on_core(|| async {
-        let works = spawn(async {
-            loop {
-                fairness::begin().end().await;
+        let (due, steps_since) = (Rc::new(Cell::new(None)), Rc::new(Cell::new(0)));
+        let work = |_| {
+            let (due, steps_since) = (due.clone(), steps_since.clone());
+            spawn(async move {
+                loop {
+                    let (work, began) = (fairness::begin(), Instant::now());
+                    steps_since.set(steps_since.get() + u32::from(due.get().is_some_and(|at| at < began)));
+                    while began.elapsed() < Duration::from_micros(20) {}
+                    work.end().await;
+                }
+            })
+        };
+        let _workers: Vec<_> = (0..WORKERS).map(work).collect();
+        for _ in 0..50 {
+            let mut timer = pin!(sleep(WAIT));
+            // It has its time once it was polled.
+            let is_over = poll_immediate(&mut timer).await.is_some();
+            due.set(Some(Instant::now() + WAIT));
+            if !is_over {
+                timer.await;
             }
-        });
-        sleep(Duration::from_millis(5)).await;
-        works.cancel().await;
+            // A turn has two steps at most: one round, and the turn in which the time came.
+            assert!(steps_since.take() <= 2 * WORKERS + 2);
+        }
+    });
+}
+
+#[test]
+fn timers_end_while_the_ring_waits_for_something_that_never_comes() {
+    on_core(|| async {
+        let (silent, _other) = UnixStream::pair().unwrap();
+        let readiness = Readiness::to_receive();
+        let mut word = pin!(poll_fn(|cx| readiness.poll(silent.as_fd(), cx)));
+        for micros in [0, 1, 30, 1000, 5000] {
+            let time = pin!(sleep(Duration::from_micros(micros)));
+            assert!(matches!(select(&mut word, time).await, Either::Right(_)));
+        }
     });
 }
 
@@ -70,29 +111,5 @@ fn writes_go_on_between_the_steps_of_one_task() {
             }
         }
         writes.cancel().await;
-    });
-}
-
-/// Bytes that this thread has asked a device for.
-fn read_by_this_thread() -> usize {
-    let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
-    counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
-}
-
-/// The executor took the new pages itself, and producers waited for 25 ms where those come from the machine's host.
-#[test]
-fn the_page_cache_is_filled_by_another_thread() {
-    let dir = real_dir();
-    on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
-        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
-        let file = disk.open(&FileName::new("f"), Open::OrCreate).await.unwrap();
-        let mut buf = disk.take(IO_BYTES_MAX).unwrap();
-        buf.fill(7);
-        disk.write(&file, 0, disk.seal(buf, IO_BYTES_MAX)).await.unwrap();
-        let before = read_by_this_thread();
-        let chunk = disk.read_cached(&file, 0, IO_BYTES_MAX).await.unwrap();
-        let here = read_by_this_thread() - before;
-        assert!(chunk[..] == [7; IO_BYTES_MAX]);
-        assert!(here < IO_BYTES_MAX, "{here} bytes were read by the executor");
     });
 }
