@@ -8,9 +8,10 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use benches::on_core::{commit, written};
 use benches::{compare, real_dir};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
+use engine::io::{BLOCK, IO_BYTES_MAX};
 use rustix::fs::OFlags;
 use store::runtime::{Executor, ExecutorSettings, start};
 use store::{DiskSettings, RingDisk};
@@ -52,24 +53,13 @@ impl Drop for Store {
 
 async fn work_off(dir: PathBuf, orders: Receiver<Order>, done: Sender<Duration>) {
     let disk = RingDisk::open(dir, DiskSettings::default()).await.expect("the directory");
-    let file = disk.open(&FileName::new("ring"), Open::OrCreate).await.expect("a file");
-    disk.allocate(&file, FILE_BYTES).await.expect("room");
-    let chunk = |bytes| {
-        let mut buf = disk.take(bytes).expect("a free pool");
-        buf.fill(7);
-        disk.seal(buf, bytes)
-    };
-    for at in (0..FILE_BYTES).step_by(IO_BYTES_MAX) {
-        disk.write(&file, at, chunk(IO_BYTES_MAX)).await.expect("written");
-    }
-    disk.flush(&file).await.expect("flushed");
+    let file = written(&disk, "ring", FILE_BYTES).await;
     let mut at = 0;
     // Nothing else runs on this executor: it may block until the next order.
     while let Ok((groups, bytes)) = orders.recv() {
         let began = Instant::now();
         for _ in 0..groups {
-            disk.write(&file, at, chunk(bytes)).await.expect("written");
-            disk.flush(&file).await.expect("flushed");
+            commit(&disk, &file, at, bytes).await;
             at = (at + bytes as u64) % FILE_BYTES;
         }
         done.send(began.elapsed()).expect("somebody waits");
