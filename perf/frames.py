@@ -103,6 +103,23 @@ def produce(topic, batch, client=CLIENT):
     return frame(0, 3, body, client)
 
 
+def fetch(stream, topic, offset, most):
+    """Fetch 4 of one partition: the bytes of the whole batches that came, and the offset behind them."""
+    body = struct.pack(">iiiibi", -1, 0, 0, most, 0, 1) + text(topic.encode()) + struct.pack(">iiqi", 1, 0, offset, most)
+    answer = ask(stream, frame(1, 4, body))
+    at = 4 + 4 + 4 + 2 + len(topic) + 4 + 4
+    error, _, _, aborted = struct.unpack_from(">hqqi", answer, at)
+    if error:
+        raise RuntimeError(f"a fetch was refused with error {error}")
+    at = first = at + 22 + 16 * max(aborted, 0) + 4
+    while at + 27 <= len(answer):
+        base, length, last = struct.unpack_from(">qi11xi", answer, at)
+        if at + 12 + length > len(answer):
+            break
+        at, offset = at + 12 + length, base + last + 1
+    return at - first, offset
+
+
 def stored(answer):
     """The error code lies behind the names and the partition's number."""
     at = 4 + 4

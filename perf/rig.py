@@ -229,10 +229,10 @@ class Broker:
             total += int(_first(f"/proc/{self.process.pid}/task/{task}/schedstat", "0").split()[0])
         return total / 1e9
 
-    def bytes_read(self):
-        """Bytes that it has caused to be read from the disk."""
+    def bytes_read(self, counter="read_bytes"):
+        """Bytes that it has caused to be read from the disk; as `rchar`, that it has read by plain calls."""
         lines = _first(f"/proc/{self.process.pid}/io", "").splitlines()
-        return next((int(l.split()[1]) for l in lines if l.startswith("read_bytes:")), 0)
+        return next((int(l.split()[1]) for l in lines if l.startswith(f"{counter}:")), 0)
 
     def said(self, message):
         """The last log record with this message, as a dictionary; empty if there is none."""
