@@ -118,6 +118,8 @@ fn spread(values: impl Iterator<Item = f64>) -> String {
 }
 
 fn main() {
+    // Else the pool would shrink into the allocator, and grow from there.
+    store::heap::give_back_at_once();
     let (cpu, dir) = (stay_on_one_cpu(), real_dir());
     let path = dir.path().join("segment");
     let rounds = on_core::run(cpu, false, dir.path(), |disk| async move {
