@@ -17,15 +17,15 @@ use crate::ring::{UnderWay, spawn};
 use crate::{aside, names};
 
 /// A file and a buffer of a core, in the hands of another thread.
-struct Lent {
+struct Errand {
     file: RawFd,
     into: *mut [u8],
 }
 
 // SAFETY: the core keeps both, and touches neither, until that thread is through.
-unsafe impl Send for Lent {}
+unsafe impl Send for Errand {}
 
-impl Lent {
+impl Errand {
     /// How many bytes there were from `at` on.
     fn fill(self, at: u64) -> io::Result<usize> {
         // SAFETY: as above.
@@ -50,12 +50,12 @@ impl Lent {
 /// Reads `len` bytes from `at` on into `buf`, fewer at the end of the file. The buffer comes back as it is where that fails.
 /// Given up, the read goes on unattended and keeps its buffer until it ends.
 pub(crate) async fn read(file: &File, at: u64, len: usize, mut buf: Buf) -> io::Result<Result<Chunk, Buf>> {
-    let lent = Lent { file: file.inner.fd().as_raw_fd(), into: &raw mut buf[..len] };
+    let errand = Errand { file: file.inner.fd().as_raw_fd(), into: &raw mut buf[..len] };
     let (held, (tell, told)) = ((buf, file.clone(), UnderWay::begin()), oneshot::channel());
     spawn(async move {
         // A core that ends must not free what the thread still writes to.
         let held = ManuallyDrop::new(held);
-        let read = aside::when_idle(move || lent.fill(at)).await;
+        let read = aside::when_idle(move || errand.fill(at)).await;
         let (buf, ..) = ManuallyDrop::into_inner(held);
         let _ = tell.send(match read {
             Ok(bytes) => Ok(Chunk::sealed(buf, bytes)),
