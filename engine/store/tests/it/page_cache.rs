@@ -29,8 +29,8 @@ fn told(thread: &Path, file: &str, key: &str) -> usize {
     line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
 
-/// The executor took the new pages itself, and producers waited for 25 ms where those come from the machine's host. Then threads
-/// did that were only nice, and producers waited for the end of their time slices.
+/// The executor took the new pages itself, and producers waited for 25 ms where those come from the machine's host. With threads
+/// that were only nice they still waited longer than beside a direct reader.
 #[test]
 fn the_page_cache_is_filled_by_a_thread_that_has_idle_time_only() {
     on_executor(real_dir().path(), POOL, |dir| async move {
