@@ -279,7 +279,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.push_list(EntryKind::Ends, payload, take)
     }
 
-    /// Adds up to where readers see partitions. The frame is flushed.
+    /// Adds up to where readers see partitions. The frame is flushed if one of them is `durable`.
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
@@ -289,12 +289,13 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     pub fn push_shown(
         &mut self,
         shown: &[ShownTo],
+        durable: bool,
         take: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         let payload = shown.as_bytes();
         assert!(self.fits(payload.len(), FRAME_BYTES_MAX), "{} partitions", shown.len());
         self.push_list(EntryKind::Shown, payload, take)?;
-        self.needs_flush = true;
+        self.needs_flush |= durable;
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use engine::base::{NodeId, Offset};
 use wire::ErrorCode;
+use wire::create_topics::{Topic, TopicConfig};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 
@@ -175,4 +176,33 @@ fn followers_are_sent_records_from_where_they_lie() {
         cores.map(|core| core.replicas.packed()).fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
     // Of a batch that lies in two buffers one part may be short.
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
+}
+
+/// What readers see was flushed once a second, and frames go past the page cache for ten seconds behind a flush.
+#[test]
+fn replicas_of_a_relaxed_topic_flush_nothing_and_write_to_the_page_cache() {
+    const RECORDS: i64 = 12;
+    let cluster = Cluster::start(5);
+    let configs = vec![TopicConfig { name: "flush.messages", value: Some("1000") }];
+    let topic =
+        Topic { name: "fast", num_partitions: 1, replication_factor: 3, configs, ..Default::default() };
+    assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+    let done = |machine: usize| {
+        let stats = cluster.nodes[machine].iter().flat_map(|node| &node.cores).map(|core| core.shard.stats());
+        let (flushes, bytes) =
+            stats.fold((0, 0), |sum, stats| (sum.0 + stats.flushes, sum.1 + stats.journal_bytes));
+        (flushes, bytes, cluster.universe.machine(machine).counters().bytes_written_cached)
+    };
+    let before: Vec<_> = (0..BROKERS).map(done).collect();
+    for offset in 0..RECORDS {
+        assert_eq!(cluster.produce("fast", "record"), Some(offset));
+        cluster.universe.pass(Duration::from_millis(700));
+    }
+    cluster.universe.pass(SETTLED);
+    for (machine, before) in before.into_iter().enumerate() {
+        let (flushes, bytes, cached) = done(machine);
+        assert!(bytes > before.1, "machine {machine} has written nothing");
+        assert_eq!((flushes, cached - before.2), (before.0, bytes - before.1), "machine {machine}");
+    }
 }

@@ -3,6 +3,9 @@
 //!
 //! It rides in the open frame, or in one of its own if nobody appends. Nobody waits for it: what was shown in the last second
 //! before a crash may have to wait for the other replicas. Checkpoints hold it too, so a clean stop leaves nothing out.
+//!
+//! It is as safe as the records that it speaks of. A flush for the sake of a relaxed topic would hold up its producers each second,
+//! and keep its frames out of the page cache for good.
 
 use std::time::Duration;
 
@@ -41,19 +44,22 @@ impl<D: Disk> State<D> {
         }
         let mut slots = std::mem::take(&mut self.journal.shown.slots);
         let mut list = std::mem::take(&mut self.journal.shown.list);
-        let count = slots.len().min(SHOWN_AT_ONCE);
+        let (count, mut durable) = (slots.len().min(SHOWN_AT_ONCE), false);
         for slot in slots.drain(..count) {
             let Some(partition) = self.partition(slot) else { continue };
             partition.shows_more = false;
             let shown = partition.shown();
-            if std::mem::replace(&mut partition.shown_in_journal, shown) != shown {
-                list.extend(partition.shown_to());
+            if std::mem::replace(&mut partition.shown_in_journal, shown) != shown
+                && let Some(shown) = partition.shown_to()
+            {
+                list.push(shown);
+                durable |= !partition.settings.is_relaxed();
             }
         }
         let has_more = !list.is_empty();
         if has_more {
             let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-            self.frame.push_shown(&list, take).expect("there is memory beside the pool");
+            self.frame.push_shown(&list, durable, take).expect("there is memory beside the pool");
             list.clear();
         }
         if slots.is_empty() {
