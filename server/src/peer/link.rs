@@ -2,9 +2,10 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::io::{ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
-use std::task::{Poll, ready};
+use std::ops::Range;
+use std::task::{Context, Poll, ready};
 
 use engine::io::{Link, LinkError};
 use engine::peer::{PART_BYTES_MAX, PART_HEAD_BYTES};
@@ -22,12 +23,23 @@ const PARTS_MAX: usize = 1024;
 /// greeted yet may announce far less.
 const UNSEEN_BYTES_MAX: usize = PART_HEAD_BYTES + PART_BYTES_MAX;
 
+/// Where less than this is lacking, so many bytes are asked for: a short frame comes with its length, and the same call says that
+/// nothing is behind it. Of a long one no more is copied.
+const AHEAD_BYTES: usize = 4096;
+
 /// A connection to another broker.
 #[derive(Debug)]
 pub struct PeerLink {
     socket: AnySocket,
     peer: SocketAddr,
-    arriving: RefCell<Arriving>,
+    arriving: RefCell<(Arriving, Ahead)>,
+}
+
+/// What was received before anybody asked for it.
+#[derive(Debug, Default)]
+struct Ahead {
+    buffer: Vec<u8>,
+    left: Range<usize>,
 }
 
 /// The frame that is being received.
@@ -45,7 +57,7 @@ struct Arriving {
 pub struct MovingLink {
     socket: MovingSocket,
     peer: SocketAddr,
-    arriving: Arriving,
+    arriving: (Arriving, Ahead),
 }
 
 impl PeerLink {
@@ -110,14 +122,14 @@ impl Link for PeerLink {
     async fn receive(&self, bytes_max: usize) -> Result<Vec<u8>, LinkError> {
         self.greeted().await?;
         poll_fn(|cx| {
-            let arriving = &mut *self.arriving.borrow_mut();
+            let (arriving, ahead) = &mut *self.arriving.borrow_mut();
             loop {
                 let rest = match arriving.rest(bytes_max) {
                     Ok(Some(rest)) => rest,
                     Ok(None) => return Poll::Ready(Ok(std::mem::take(arriving).frame)),
                     Err(error) => return Poll::Ready(Err(error)),
                 };
-                match ready!(self.socket.poll_receive(cx, rest)) {
+                match ready!(ahead.poll_receive(&self.socket, cx, rest)) {
                     Ok(0) => return Poll::Ready(Err(LinkError::Ended)),
                     Ok(n) => arriving.came(n),
                     Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -126,6 +138,28 @@ impl Link for PeerLink {
             }
         })
         .await
+    }
+}
+
+impl Ahead {
+    /// As [`Socket::poll_receive`].
+    fn poll_receive(
+        &mut self,
+        socket: &AnySocket,
+        cx: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.left.is_empty() {
+            if into.len() >= AHEAD_BYTES {
+                return socket.poll_receive(cx, into);
+            }
+            self.buffer.resize(AHEAD_BYTES, 0);
+            self.left = 0..ready!(socket.poll_receive(cx, &mut self.buffer))?;
+        }
+        let bytes = into.len().min(self.left.len());
+        into[..bytes].copy_from_slice(&self.buffer[self.left.start..][..bytes]);
+        self.left.start += bytes;
+        Poll::Ready(Ok(bytes))
     }
 }
 
