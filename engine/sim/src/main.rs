@@ -45,6 +45,9 @@ struct Args {
     /// With batches that go straight to their segments, and segments whose files were others' before
     #[arg(long, conflicts_with_all = ["rough", "frames"])]
     recycled: bool,
+    /// With topics that nobody flushes, and the least of journal files
+    #[arg(long, conflicts_with_all = ["rough", "recycled", "frames"])]
+    relaxed: bool,
     /// Run whole brokers, whose clients send Kafka's frames
     #[arg(long)]
     frames: bool,
@@ -87,6 +90,7 @@ fn time(text: &str) -> Result<Duration, String> {
 struct Kind {
     rough: bool,
     recycled: bool,
+    relaxed: bool,
     frames: bool,
     quorum: bool,
     cluster: bool,
@@ -108,6 +112,9 @@ impl Kind {
         if self.recycled {
             return Box::new(Plan::recycled(seed));
         }
+        if self.relaxed {
+            return Box::new(Plan::relaxed(seed));
+        }
         match (self.frames, self.rough) {
             (false, false) => Box::new(Plan::of(seed)),
             (false, true) => Box::new(Plan::rough(seed)),
@@ -121,6 +128,7 @@ impl Kind {
         let flags = [
             ("--rough", self.rough),
             ("--recycled", self.recycled),
+            ("--relaxed", self.relaxed),
             ("--frames", self.frames),
             ("--quorum", self.quorum),
             ("--cluster", self.cluster),
@@ -132,8 +140,8 @@ impl Kind {
 
 impl Args {
     fn kind(&self) -> Kind {
-        let Args { rough, recycled, frames, quorum, cluster, transactions, .. } = *self;
-        Kind { rough, recycled, frames, quorum, cluster, transactions }
+        let Args { rough, recycled, relaxed, frames, quorum, cluster, transactions, .. } = *self;
+        Kind { rough, recycled, relaxed, frames, quorum, cluster, transactions }
     }
 }
 
@@ -246,7 +254,7 @@ fn many(args: &Args) -> ExitCode {
         Kind { cluster: true, .. } => story.missing_by_cluster(runs),
         Kind { transactions: true, .. } => story.missing_by_transactions(runs),
         Kind { frames: true, rough, .. } => story.missing_by_frames(runs, rough),
-        Kind { recycled: true, .. } => Vec::new(),
+        Kind { recycled: true, .. } | Kind { relaxed: true, .. } => Vec::new(),
         Kind { rough, .. } => story.missing(runs, rough),
     };
     if missing.is_empty() {

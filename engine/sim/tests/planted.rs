@@ -34,6 +34,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn Planned> {
         Bug::ResurrectRecycled | Bug::TrustFreshBlocks => Box::new(Plan::large(seed)),
         Bug::FlushBeforeExtents => Box::new(Plan::recycled(seed)),
         Bug::DropTombstonesEarly => Box::new(Plan::compacted(seed)),
+        Bug::ReuseBeforeSegmentsAreDurable => Box::new(Plan::relaxed(seed)),
         Bug::TrimTooSoon => Box::new(Plan::tight(seed)),
         Bug::CommitTooEarly
         | Bug::LoseCommits

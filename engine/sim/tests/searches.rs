@@ -121,6 +121,12 @@ fn batches_that_go_straight_to_their_segments_are_there_whatever_the_seed() {
     all_hold(seeds() / ROUGH_EVERY, false, Plan::recycled, &[&idle[..], &["KeepSmallFiles"]].concat());
 }
 
+#[test]
+fn frames_that_nobody_flushes_give_their_place_to_others_only_when_their_segments_are_durable() {
+    let (story, runs) = none_fails(seeds() / ROUGH_EVERY, "--relaxed", |seed| try_plan(&Plan::relaxed(seed)));
+    assert!(story.crashes >= runs && story.acknowledged >= 4 * runs, "too little happened: {story}");
+}
+
 /// Machines with nothing but compacted topics.
 const COMPACTED_SEEDS: u64 = 100;
 

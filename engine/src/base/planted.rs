@@ -26,6 +26,8 @@ bugs! {
     AcknowledgeOutOfOrder,
     /// A frame of relaxed topics is acknowledged before it is written.
     AcknowledgeUnwritten,
+    /// The place of frames in the system's memory is used again once their batches are written to segments, before those are durable.
+    ReuseBeforeSegmentsAreDurable,
     /// A checkpoint that flushes its files one by one leaves out their names.
     ForgetNewNames,
     /// The one flush for a frame and the batches that lie in their segments does not wait until these are written.

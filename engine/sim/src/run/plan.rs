@@ -228,6 +228,16 @@ impl Plan {
         plan
     }
 
+    /// As [`Plan::tight`], of topics that nobody flushes: their frames stay in the system's memory, where later ones take their place.
+    #[must_use]
+    pub fn relaxed(seed: u64) -> Plan {
+        let mut plan = Plan::tight(seed);
+        for topic in &mut plan.scene.topics {
+            (topic.hosted.settings.flush_messages, topic.producer) = (u64::MAX, None);
+        }
+        plan
+    }
+
     /// The plan of a seed in fair weather, all of whose topics are compacted and keep their tombstones.
     #[must_use]
     pub fn compacted(seed: u64) -> Plan {

@@ -131,6 +131,10 @@ impl<D: Disk> Shard<D> {
                 incarnation: state.journal.incarnation(),
             }
         };
+        if planted(Bug::ReuseBeforeSegmentsAreDurable) {
+            inner.state.borrow_mut().journal.cover(included);
+            inner.files.notify();
+        }
         self.flush_written().await?;
         {
             let mut state = inner.state.borrow_mut();
