@@ -118,6 +118,9 @@ impl Lane {
         let mut line = Client::try_connect(addr).expect("a broker");
         line.stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         if let Some(&offset) = self.acknowledged.last() {
+            // Sent again, it would be put back if it were lost.
+            let end = line.list_offset(self.shape.topic, self.shape.partition, -1).offset;
+            assert!(offset < end, "{:?}: {offset} was acknowledged, and the log ends at {end}", self.shape);
             let frame = self.frame(&mut line, self.acknowledged.len() as u32 - 1);
             line.try_send(&frame).expect("sent");
             self.hear(&mut line).expect("answered");
