@@ -13,6 +13,7 @@
 //! | `cluster_scale` | what does a cluster of 1,000,000 partitions ask of one machine? |
 //! | `mailbox` | what does the hop to another core cost? |
 //! | `dma_append` | how much faster or slower are write and flush on io_uring than `pwrite` and `fdatasync`? |
+//! | `relay` | what do two replicas on one CPU add to a relaxed record where no broker does anything? |
 //! | `timers` | how much later than the machine's own are a core's timers under load, and who had the time? |
 //! | `read_cache` | what does it cost producers that a reader's pages are kept: in the page cache, or in a pool that grows? |
 //! | `allocations` | what does the whole broker take from the heap for a produce and for a fetch? |
