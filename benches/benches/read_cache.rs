@@ -10,7 +10,7 @@ use benches::real_dir;
 use engine::io::{BLOCK, Disk, IO_BYTES_MAX};
 use futures_util::future::{join, join_all};
 use rustix::fs::{Advice, fadvise};
-use store::runtime::sleep;
+use store::runtime::{RingKind, sleep};
 use store::{Chunk, File, RingDisk};
 
 /// As the broker has it.
@@ -122,7 +122,7 @@ fn main() {
     store::heap::give_back_at_once();
     let (cpu, dir) = (stay_on_one_cpu(), real_dir());
     let path = dir.path().join("segment");
-    let rounds = on_core::run(cpu, false, dir.path(), |disk| async move {
+    let rounds = on_core::run(cpu, RingKind::of_kernel(), dir.path(), |disk| async move {
         let journal = written(&disk, "journal", 8 << 20).await;
         let segment = written(&disk, "segment", SEGMENT_BYTES).await;
         let (mut core, mut rounds) = (Core { disk, journal, segment, pool: Vec::new() }, Vec::new());

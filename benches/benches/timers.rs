@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use benches::on_core::{self, chunk, commit, cpu_time, quantile_us, stay_on_one_cpu, written};
 use benches::real_dir;
 use engine::io::{BLOCK, Disk, IO_BYTES_MAX};
-use store::runtime::{sleep, spawn};
+use store::runtime::{RingKind, sleep, spawn};
 use store::{File, RingDisk, fairness};
 
 const PERIOD: Duration = Duration::from_millis(2);
@@ -138,8 +138,8 @@ fn report(name: &str, wakes: &[Wake], witness: &[[Duration; 2]]) {
 fn main() {
     let (cpu, dir) = (stay_on_one_cpu(), real_dir());
     for load in [Load::Idle, Load::DepthOne, Load::Saturated, Load::Relaxed, Load::Crowded] {
-        for (ring, is_plain) in [("this kernel's ring", false), ("a plain ring", true)] {
-            let (wakes, witness) = on_core::run(cpu, is_plain, dir.path(), move |disk| async move {
+        for (ring, kind) in [("this kernel's ring", RingKind::Own), ("a plain ring", RingKind::Plain)] {
+            let (wakes, witness) = on_core::run(cpu, kind, dir.path(), move |disk| async move {
                 let file = written(&disk, "journal", FILE_BYTES).await;
                 // Time for `chrt`.
                 let first = Instant::now() + Duration::from_millis(200);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::io::{Disk, FileName, IO_BYTES_MAX, Open};
 use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
-use store::runtime::{Cpu, ExecutorSettings, start};
+use store::runtime::{Cpu, ExecutorSettings, RingKind, start};
 use store::{Chunk, DiskSettings, File, RingDisk};
 
 /// Holds this thread and all that it starts to the CPU that it is on, as the lab holds a broker. That CPU.
@@ -26,7 +26,7 @@ pub fn stay_on_one_cpu() -> usize {
 /// Without io_uring, and if `job` does.
 pub fn run<F, T>(
     cpu: usize,
-    plain_ring: bool,
+    ring: RingKind,
     dir: &Path,
     job: impl FnOnce(RingDisk) -> F + Send + 'static,
 ) -> T
@@ -34,7 +34,7 @@ where
     F: Future<Output = T> + 'static,
     T: Send + 'static,
 {
-    let settings = ExecutorSettings { cpu: Cpu::Pinned(cpu), plain_ring, ..ExecutorSettings::default() };
+    let settings = ExecutorSettings { cpu: Cpu::Pinned(cpu), ring, ..ExecutorSettings::default() };
     let (dir, how) =
         (dir.to_owned(), DiskSettings { beside_bytes_max: usize::MAX, ..DiskSettings::default() });
     let main = move || async move { job(RingDisk::open(dir, how).await.expect("the directory")).await };

@@ -173,11 +173,11 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed(),
     Def::new(
-        "server.plain_ring",
-        Kind::Bool,
-        Some("false"),
-        "Whether cores ask nothing of io_uring that Linux 5.8 has not. Kernels before 5.19 get that by themselves; on a newer one \
-         it is a way around a fault of the kernel's, and a way to measure.",
+        "server.ring",
+        Kind::Choice(&["auto", "plain", "glommio"]),
+        Some("auto"),
+        "What cores wait on. auto: a ring of their own, which is a plain one before Linux 5.19, and glommio's rings before 5.12. \
+         The other two give that on any kernel: a way around a fault of the kernel's, and a way to measure.",
     )
     .fixed(),
     Def::new(

@@ -8,7 +8,7 @@ use std::future::Future;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
@@ -20,8 +20,6 @@ use engine::io::{
     IO_BYTES_MAX, Open,
 };
 use futures_channel::oneshot;
-use io_uring::types::FsyncFlags;
-use io_uring::{opcode, squeue};
 
 use crate::chunk::{Buf, Chunk};
 use crate::failpoint::{Moment, Step};
@@ -33,7 +31,8 @@ use crate::memory::Memory;
 use crate::names::{self, Small};
 use crate::page_cache;
 use crate::pool::{Pool, PoolStats};
-use crate::ring::{self, Ring, Sleep, UnderWay, spawn};
+use crate::ring::{self, Sleep, spawn};
+use crate::transfers::{self, Direct};
 use crate::watch::within;
 use crate::write_back::WriteBack;
 
@@ -94,7 +93,6 @@ struct Inner {
     /// A file of the data directory that is always there.
     lock: FileName,
     root_fd: Arc<OwnedFd>,
-    ring: Rc<Ring>,
     pool: Rc<Pool>,
     settings: DiskSettings,
     faults: Rc<FaultPoints>,
@@ -131,11 +129,13 @@ impl RingDisk {
         let root_fd: OwnedFd = ring::blocking(move || std::fs::File::open(root)).await?.into();
         // By descriptor: whatever takes the directory's place is not ours to write to.
         let root = PathBuf::from(format!("/proc/self/fd/{}", root_fd.as_raw_fd()));
+        if let Err(error) = transfers::prime(root.clone()).await {
+            tracing::info!(%error, "glommio was not told whether the disk is polled: a core may spin while it waits for it");
+        }
         let inner = Inner {
             root: root.into(),
             lock: FileName::new("lock"),
             root_fd: Arc::new(root_fd),
-            ring: Ring::here(),
             pool: Pool::here(),
             settings,
             faults,
@@ -172,26 +172,19 @@ impl RingDisk {
         }
     }
 
-    /// Has the ring do something with a file, and with memory that is `held` meanwhile. What it comes to, and the memory.
-    ///
-    /// # Safety
-    /// Besides the file the entry points to what is `held` alone, which stays where it is when it moves.
-    async unsafe fn run<H: Unpin + 'static>(
+    /// The outcome of something that a ring does with a file. Pinned, or each step on the way would have room for all of it.
+    async fn run<T>(
         &self,
         op: DiskOp,
         file: &File,
-        entry: squeue::Entry,
-        held: H,
-    ) -> DiskResult<(usize, H)> {
+        work: Pin<&mut impl Future<Output = io::Result<T>>>,
+    ) -> DiskResult<T> {
         let step = Step::of(op, &file.inner.name);
         step.reached(Moment::Before);
-        // SAFETY: the caller's promise; the file stays open with what is held.
-        let running = unsafe { self.inner.ring.run(entry, (held, file.clone(), UnderWay::begin())) };
         let work = async {
-            let (result, (held, ..)) = running.await;
+            let done = work.await;
             step.reached(Moment::After);
-            let value = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))?;
-            Ok((value, held))
+            done
         };
         self.in_time(op, &file.inner.name, work).await
     }
@@ -243,40 +236,22 @@ impl RingDisk {
         if self.inner.faults.skips(Skip::Flush) {
             return Ok(());
         }
-        let flush = opcode::Fsync::new(file.inner.target()).flags(FsyncFlags::DATASYNC).build();
-        // SAFETY: it points to nothing.
-        unsafe { self.run(DiskOp::Flush, file, flush, ()) }.await.map(drop)
+        self.run(DiskOp::Flush, file, pin!(file.flush())).await
     }
 
     async fn write_now(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        let (data, len, target) = (chunk.as_ptr(), chunk.len() as u32, file.inner.target());
-        let entry = match chunk.registered_as() {
-            Some(piece) => opcode::WriteFixed::new(target, data, len, piece).offset(at).build(),
-            None => opcode::Write::new(target, data, len).offset(at).build(),
-        };
-        let mut chunk = chunk;
         fairness::note_write();
         // The first short write may be the last that fits; the second then says why.
         for _ in 0..2 {
-            // SAFETY: the entry points into the chunk, whose memory does not move and which nobody writes to.
-            let (written, same) = unsafe { self.run(DiskOp::Write, file, entry.clone(), chunk) }.await?;
-            if written == same.len() {
+            if self.run(DiskOp::Write, file, pin!(file.write_at(at, chunk.clone()))).await? == chunk.len() {
                 return Ok(());
             }
-            chunk = same;
         }
         Err(disk_error(DiskOp::Write, &file.inner.name, &io::ErrorKind::WriteZero.into()))
     }
 
-    async fn read_into(&self, file: &File, at: u64, len: usize, mut buf: Buf) -> DiskResult<Chunk> {
-        let (into, target) = (buf.as_mut_ptr(), file.inner.target());
-        let entry = match buf.memory.registered_as() {
-            Some(piece) => opcode::ReadFixed::new(target, into, len as u32, piece).offset(at).build(),
-            None => opcode::Read::new(target, into, len as u32).offset(at).build(),
-        };
-        // SAFETY: the entry points into the buffer, whose memory does not move; it has `len` bytes, and nobody else has it.
-        let (read, buf) = unsafe { self.run(DiskOp::Read, file, entry, buf) }.await?;
-        Ok(Chunk::sealed(buf, read))
+    async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
+        self.run(DiskOp::Read, file, pin!(file.read_at(at, len, buf))).await
     }
 }
 
@@ -348,8 +323,8 @@ impl Disk for RingDisk {
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<File> {
         let path = self.path(name);
         let fd = self.run_blocking(DiskOp::Open, name, move || names::open(&path, how)).await?;
-        let file = OpenFile::new(fd, self.inner.ring.clone(), name.clone());
-        Ok(File { inner: Rc::new(file) })
+        let direct = self.in_time(DiskOp::Open, name, pin!(Direct::new(fd))).await?;
+        Ok(File { inner: Rc::new(OpenFile::new(direct, name.clone())) })
     }
 
     async fn bytes_in_place(&self, file: &File) -> DiskResult<u64> {
@@ -365,9 +340,7 @@ impl Disk for RingDisk {
     }
 
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
-        let allocate = opcode::Fallocate::new(file.inner.target(), len).build();
-        // SAFETY: it points to nothing.
-        unsafe { self.run(DiskOp::Allocate, file, allocate, ()) }.await.map(drop)
+        self.run(DiskOp::Allocate, file, pin!(file.allocate(len))).await
     }
 
     async fn write(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {

@@ -2,14 +2,13 @@
 
 use std::cell::OnceCell;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::rc::Rc;
 
 use engine::io::{DiskError, DiskFault, DiskOp, FileName};
-use io_uring::types::Fd;
 
 use crate::names;
-use crate::ring::Ring;
+use crate::transfers::Direct;
 
 /// An open file.
 #[derive(Clone, Debug)]
@@ -20,16 +19,15 @@ pub struct File {
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     /// `None` once it is being closed.
-    fd: Option<OwnedFd>,
-    ring: Rc<Ring>,
+    direct: Option<Direct>,
     pub(crate) name: FileName,
     /// The same file through the page cache, once something was written so.
     cached: OnceCell<OwnedFd>,
 }
 
 impl OpenFile {
-    pub(crate) fn new(fd: OwnedFd, ring: Rc<Ring>, name: FileName) -> OpenFile {
-        OpenFile { fd: Some(fd), ring, name, cached: OnceCell::new() }
+    pub(crate) fn new(direct: Direct, name: FileName) -> OpenFile {
+        OpenFile { direct: Some(direct), name, cached: OnceCell::new() }
     }
 
     /// The same file through the page cache.
@@ -43,19 +41,18 @@ impl OpenFile {
     }
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
-        self.fd.as_ref().expect("it is open while it lives").as_fd()
+        self.direct().fd()
     }
 
-    /// As operations of the ring name it.
-    pub(crate) fn target(&self) -> Fd {
-        Fd(self.fd().as_raw_fd())
+    pub(crate) fn direct(&self) -> &Direct {
+        self.direct.as_ref().expect("it is open while it lives")
     }
 }
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
-        if let Some(fd) = self.fd.take() {
-            self.ring.close(fd);
+        if let Some(direct) = self.direct.take() {
+            direct.close();
         }
     }
 }

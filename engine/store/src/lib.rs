@@ -13,6 +13,7 @@
 //! | `pool` | the same, handed out by credit |
 //! | `chunk` | a buffer being filled, and its sealed, shared form |
 //! | `file` | an open file |
+//! | `transfers` | what a ring does with one: the core's own, or glommio's |
 //! | `page_cache` | reads by way of the system's memory, in CPU time that nobody else wants |
 //! | `write_back` | whether writes to the page cache wait for the disk |
 //! | `in_place` | how much of a file can be overwritten so that any file's flush makes it durable |
@@ -54,6 +55,7 @@ mod page_cache;
 mod pool;
 mod read_only;
 mod ring;
+mod transfers;
 mod watch;
 mod write_back;
 

@@ -1,7 +1,7 @@
 //! Starts executors, and reports why one does not start.
 //!
 //! glommio 0.9.0 is used unpatched: it starts the thread, pins it, and does what blocks. The broker's tasks are not its own, but
-//! run on the core's ring (`ring`). What each guard answers:
+//! run on the core's ring (`ring`), which on old kernels is glommio's ([`RingKind`]). What each guard answers:
 //!
 //! | guard | finding |
 //! |---|---|
@@ -24,7 +24,7 @@ use crate::pool::{POOL_BYTES_MIN, Pool};
 use crate::ring::{self, Ring, Sleep};
 use crate::watch::with_watch;
 
-pub use crate::ring::{Readiness, spawn};
+pub use crate::ring::{Readiness, RingKind, spawn};
 pub use async_task::Task;
 
 /// "Off": no executor runs that long without a visit to its rings.
@@ -36,8 +36,14 @@ const BLOCKING_THREADS: usize = 4;
 /// glommio refuses to start below this much lockable memory, in bytes.
 const MEMLOCK_MIN: u64 = 512 * 1024;
 
-/// What glommio has of memory for transfers: it makes none of ours.
+/// What glommio has of memory for transfers: beside a ring of our own it makes none.
 const GUEST_MEMORY: usize = 64 * 1024;
+
+/// What it has where it makes them: copies of those under way. More come from the heap.
+const COPIES_MEMORY: usize = 8 * 1024 * 1024;
+
+/// Entries of each of its rings there. As many completions at once make it leave its tasks.
+const GLOMMIO_RING_DEPTH: usize = 1024;
 
 /// How long an executor that ends waits for what the disk still does for it.
 const DISK_WAIT: Duration = Duration::from_secs(2);
@@ -45,6 +51,15 @@ const DISK_WAIT: Duration = Duration::from_secs(2);
 /// Waits, on an executor that [`start`] has started.
 pub async fn sleep(time: Duration) {
     Sleep::new(time).await;
+}
+
+/// The ring of this executor.
+///
+/// # Panics
+/// On a thread that [`start`] did not start.
+#[must_use]
+pub fn ring_kind() -> RingKind {
+    Ring::here().kind()
 }
 
 /// Where an executor runs.
@@ -68,8 +83,8 @@ pub struct ExecutorSettings {
     /// How long an idle executor polls before it sleeps. Zero on a machine whose cores are
     /// shared; 20-50 us shorten a hop between cores from 57 to 7 us and cost idle CPU.
     pub spin_before_park: Duration,
-    /// Its ring has nothing that Linux 5.8 has not: what older kernels get, anywhere.
-    pub plain_ring: bool,
+    /// Its ring; by default what this kernel gets.
+    pub ring: RingKind,
 }
 
 impl Default for ExecutorSettings {
@@ -79,7 +94,7 @@ impl Default for ExecutorSettings {
             cpu: Cpu::Unbound,
             pool_bytes: 32 * 1024 * 1024,
             spin_before_park: Duration::ZERO,
-            plain_ring: false,
+            ring: RingKind::of_kernel(),
         }
     }
 }
@@ -131,8 +146,8 @@ pub struct Started {
     pub pool_bytes: usize,
     /// Whether the pool is registered with the ring. It needs its size of lockable memory; without it transfers map their pages each time (a 4 KiB read 116 instead of 82 us).
     pub registered: bool,
-    /// Whether its ring is a plain one: as it was asked for, or because the kernel is older than 5.19.
-    pub plain_ring: bool,
+    /// Its ring: as it was asked for, or a plain one because the kernel is older than 5.19.
+    pub ring: RingKind,
 }
 
 /// A running executor.
@@ -183,6 +198,13 @@ where
         .io_memory(GUEST_MEMORY)
         .preempt_timer(PREEMPT_NEVER)
         .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS));
+    let builder = match settings.ring {
+        RingKind::Glommio => builder
+            .io_memory(COPIES_MEMORY)
+            .ring_depth(GLOMMIO_RING_DEPTH)
+            .spin_before_park(settings.spin_before_park),
+        RingKind::Own | RingKind::Plain => builder,
+    };
     let (report, reported) = mpsc::channel();
     let thread = std::thread::Builder::new()
         .name(settings.name)
@@ -194,7 +216,7 @@ where
                     return None;
                 }
             };
-            let opened = Ring::open(settings.spin_before_park, settings.plain_ring)
+            let opened = Ring::open(settings.spin_before_park, settings.ring)
                 .and_then(|ring| Pool::make(pool_bytes, &ring).map(|registered| (ring, registered)));
             let (ring, registered) = match opened {
                 Ok(opened) => opened,
@@ -203,7 +225,7 @@ where
                     return None;
                 }
             };
-            let _ = report.send(Ok(Started { pool_bytes, registered, plain_ring: ring.is_plain() }));
+            let _ = report.send(Ok(Started { pool_bytes, registered, ring: ring.kind() }));
             let value = executor.run(ring::host(async move { with_watch(main()).await }));
             Pool::abandon();
             ring.end(DISK_WAIT);

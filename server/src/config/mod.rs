@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use engine::config::{BrokerSettings, Layer};
 use engine::config::{Origin, broker};
+use store::runtime::RingKind;
 
 use crate::cores::Cores;
 
@@ -51,8 +52,8 @@ pub struct Config {
     pub warning: Option<String>,
     /// CPUs, one executor each.
     pub cores: Cores,
-    /// `server.plain_ring`.
-    pub plain_ring: bool,
+    /// `server.ring`.
+    pub ring: RingKind,
     /// `server.read_only`.
     pub read_only: bool,
     /// `server.stop_ms`.
@@ -160,7 +161,11 @@ impl Config {
                 let text = text("server.cores");
                 Refused(format!("invalid value {text:?} for server.cores: write auto, all, or 0,2-3"))
             })?,
-            plain_ring: text("server.plain_ring").eq_ignore_ascii_case("true"),
+            ring: match text("server.ring").as_str() {
+                "plain" => RingKind::Plain,
+                "glommio" => RingKind::Glommio,
+                _ => RingKind::of_kernel(),
+            },
             read_only: text("server.read_only").eq_ignore_ascii_case("true"),
             stop: ms("server.stop_ms"),
             tick: ms("server.tick_ms"),

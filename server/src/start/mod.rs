@@ -58,7 +58,7 @@ use engine::peer::Secret;
 use mailboxes::Mailboxes;
 use serve::{CoreParts, ForOthers, Shared};
 use stage::{Stage, Stages};
-use store::runtime::{Cpu, Executor, ExecutorSettings};
+use store::runtime::{Cpu, Executor, ExecutorSettings, RingKind};
 
 /// How long a broker that did not get up waits for its cores to end.
 const GIVE_UP: Duration = Duration::from_secs(30);
@@ -341,14 +341,20 @@ fn start_cores(
         }
         return Err(error);
     }
-    if cores.iter().any(|c| !c.started().registered) {
+    if cores.iter().any(|c| !c.started().registered && c.started().ring != RingKind::Glommio) {
         tracing::warn!(
             "the limit on locked memory is too low to register the I/O buffers: transfers cost a little more; \
              raise it with `ulimit -l` to three times memory.pool_bytes"
         );
     }
-    if cores.iter().any(|c| c.started().plain_ring) {
-        tracing::info!("cores have plain rings: Linux is older than 5.19, or server.plain_ring is set");
+    match cores.first().map(|c| c.started().ring) {
+        Some(RingKind::Plain) => {
+            tracing::info!("cores have plain rings: Linux is older than 5.19, or server.ring says so")
+        }
+        Some(RingKind::Glommio) => {
+            tracing::info!("cores have glommio's rings: Linux is older than 5.12, or server.ring says so")
+        }
+        Some(RingKind::Own) | None => {}
     }
     Ok(cores)
 }
@@ -379,7 +385,7 @@ where
         name: format!("core-{id}"),
         cpu,
         pool_bytes: shared.config.pool_bytes_per_core(usize::from(shared.setup.cores)),
-        plain_ring: shared.config.plain_ring,
+        ring: shared.config.ring,
         ..ExecutorSettings::default()
     };
     Ok(store::runtime::start(settings, main)?)

@@ -7,7 +7,7 @@ use server::net::socket::bind;
 use server::peer::PeerNetwork;
 use sim::contract::links::{self, Ends};
 use sim::contract_tests;
-use store::runtime::{ExecutorSettings, start};
+use store::runtime::{ExecutorSettings, RingKind, start};
 
 /// A name of 127.0.0.1 alone, for the system to look up.
 const HOST: &str = "127.1";
@@ -18,10 +18,10 @@ fn open() -> (PeerNetwork, Address) {
     (network, Address { host: HOST.to_owned(), port: addr.port() })
 }
 
-/// With the ring of this kernel, and with one that older kernels have.
+/// With each kind of ring.
 fn on_sockets(scenario: &'static str) {
-    for plain_ring in [false, true] {
-        let settings = ExecutorSettings { pool_bytes: 2 << 20, plain_ring, ..ExecutorSettings::default() };
+    for ring in RingKind::ALL {
+        let settings = ExecutorSettings { pool_bytes: 2 << 20, ring, ..ExecutorSettings::default() };
         let job = move || async move {
             let ((here, _), (there, address), (gone, nowhere)) = (open(), open(), open());
             drop(gone);

@@ -200,9 +200,11 @@ fn sigterm_while_producers_run_drains_and_keeps_what_was_acknowledged() {
 }
 
 #[test]
-fn a_broker_on_the_ring_of_older_kernels_drains_too() {
-    let said = drains_and_keeps_what_was_acknowledged(&["server.plain_ring=true"]);
-    assert!(said.contains("cores have plain rings"), "{said}");
+fn a_broker_on_the_rings_of_older_kernels_drains_too() {
+    for (ring, word) in [("server.ring=plain", "plain"), ("server.ring=glommio", "glommio's")] {
+        let said = drains_and_keeps_what_was_acknowledged(&[ring]);
+        assert!(said.contains(&format!("cores have {word} rings")), "{said}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! It sleeps in one place: with nothing to do it waits for its main ring, by a call of its liburing that the linker puts ours in
 //! place of (`--wrap`, `build.rs` of whoever starts executors). There the core runs, until that ring has something or somebody
 //! calls for glommio. Its rings, timers and tasks are in its hands meanwhile: a task of the core uses none of them but by
-//! [`blocking`].
+//! [`unattended`]. A core without a ring of its own only keeps it from sleeping there (`borrowed`).
 //!
 //! | called by liburing | without `--wrap` | with it |
 //! |---|---|---|
@@ -20,6 +20,7 @@ use std::task::{Poll, Waker};
 
 use futures_channel::oneshot;
 
+use super::borrowed::{self, Turns};
 use super::ops::UnderWay;
 use super::{Ring, spawn};
 
@@ -53,18 +54,27 @@ pub(super) fn is_at_work() -> bool {
 
 /// Does what blocks in the kernel on a thread of glommio's.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    unattended(async move { glommio::executor().spawn_blocking(work).await }).await
+}
+
+/// Has glommio do something with files. Given up, it goes on to its end.
+pub(crate) async fn unattended<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tell, told) = oneshot::channel();
     let under_way = UnderWay::begin();
     let job = async move {
-        let value = glommio::executor().spawn_blocking(work).await;
+        let value = work.await;
         drop(under_way);
         AT_WORK.set(AT_WORK.get() - 1);
         // Whoever asked may have given up.
         let _ = tell.send(value);
     };
     AT_WORK.set(AT_WORK.get() + 1);
-    JOBS.with_borrow_mut(|jobs| jobs.push(Box::pin(job)));
-    call();
+    if Ring::here().uring.is_some() {
+        JOBS.with_borrow_mut(|jobs| jobs.push(Box::pin(job)));
+        call();
+    } else {
+        spawn(job).detach();
+    }
     match told.await {
         Ok(value) => value,
         // The executor is being torn down.
@@ -81,8 +91,15 @@ pub(crate) async fn host<T: 'static>(main: impl Future<Output = T> + 'static) ->
         call();
     })
     .detach();
+    let ring = Ring::here();
+    let mut turns = ring.wakes.take().map(Turns::new);
     poll_fn(|cx| {
         WAKER.set(Some(cx.waker().clone()));
+        if let Some(turns) = &mut turns {
+            // Who is woken meanwhile does not call: glommio would come again without a look at its rings.
+            CALLED.set(true);
+            turns.take(&ring, cx);
+        }
         CALLED.set(false);
         if let Some(panic) = PANIC.take() {
             resume_unwind(panic);
@@ -124,10 +141,12 @@ unsafe extern "C" fn __wrap___sys_io_uring_enter2(
     argument: *mut c_void,
     bytes: c_int,
 ) -> c_int {
-    let core = if wait_for > 0 { Ring::find() } else { None };
+    let stays_awake = |core: &Rc<Ring>| core.uring.is_some() || is_called() || borrowed::has_work(core);
+    let core = if wait_for > 0 { Ring::find().filter(stays_awake) } else { None };
     if let (Some(core), 0) = (&core, submit) {
+        let serve = || if core.uring.is_some() { core.serve(ring) } else { call() };
         // Nothing unwinds through C.
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| core.serve(ring))) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(serve)) {
             PANIC.set(Some(panic));
             call();
         }

@@ -11,24 +11,30 @@
 //! | `tasks` | tasks, and wakes from other threads |
 //! | `timers` | who waits for a time |
 //! | `guest` | glommio: when it has its turn, and what it does for a core |
+//! | `kind` | whose ring it is: old kernels get glommio's |
+//! | `borrowed` | the turns of a core that has those |
 //!
 //! Invariants: a core's ring is touched by its own thread only; what the kernel may still use is kept until it says that it is
 //! through, whoever has given up; whoever is woken runs after the ring was looked at, not before, once a turn is over.
 
+mod borrowed;
 mod guest;
+mod kind;
 mod ops;
 mod tasks;
 mod timers;
 mod uring;
 
-use std::cell::RefCell;
-use std::os::fd::RawFd;
+use std::cell::{RefCell, RefMut};
+use std::os::fd::{OwnedFd, RawFd};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 
-pub(crate) use guest::{blocking, host, is_linked};
+pub(crate) use guest::{blocking, host, is_linked, unattended};
+pub use kind::RingKind;
 pub use ops::Readiness;
 pub(crate) use ops::{UnderWay, in_flight};
 pub use tasks::spawn;
@@ -57,28 +63,42 @@ thread_local! {
 /// The ring of one core, with its tasks and timers.
 #[derive(Debug)]
 pub(crate) struct Ring {
-    uring: RefCell<Uring>,
+    /// `None` where the core has glommio's.
+    uring: Option<RefCell<Uring>>,
     ops: RefCell<Slab<Op>>,
     timers: Timers,
     /// What the kernel has done, on its way to who waits for it.
     done: RefCell<Vec<Done>>,
     /// How long an idle core looks before it sleeps.
     spin: Duration,
+    /// Where glommio is to hear of wakes from other threads, until it does.
+    wakes: RefCell<Option<OwnedFd>>,
 }
 
 impl Ring {
-    /// Sets up the ring of this thread, a `plain` one with nothing that Linux 5.8 has not.
-    pub(crate) fn open(spin: Duration, plain: bool) -> std::io::Result<Rc<Ring>> {
-        let uring = if plain { Uring::open_plain()? } else { Uring::open()? };
+    /// Sets up the ring of this thread.
+    pub(crate) fn open(spin: Duration, kind: RingKind) -> std::io::Result<Rc<Ring>> {
+        let uring = match kind {
+            RingKind::Own => Some(Uring::open()?),
+            RingKind::Plain => Some(Uring::open_plain()?),
+            RingKind::Glommio => None,
+        };
+        let (told, heard) = match uring {
+            Some(_) => (eventfd(0, EventfdFlags::CLOEXEC)?, None),
+            None => borrowed::wakes().map(|(told, heard)| (told, Some(heard)))?,
+        };
         let ring = Rc::new(Ring {
-            uring: RefCell::new(uring),
+            uring: uring.map(RefCell::new),
             ops: RefCell::default(),
             timers: Timers::default(),
             done: RefCell::default(),
             spin,
+            wakes: RefCell::new(heard),
         });
-        tasks::begin()?;
-        ring.hear_wakes();
+        tasks::begin(told, ring.uring.is_none());
+        if ring.uring.is_some() {
+            ring.hear_wakes();
+        }
         HERE.set(Some(ring.clone()));
         Ok(ring)
     }
@@ -97,20 +117,29 @@ impl Ring {
 
     /// Lets the kernel use this region for transfers without looking its pages up each time.
     pub(crate) fn register(&self, regions: &[libc::iovec]) -> bool {
-        self.uring.borrow().register(regions)
+        self.uring.is_some() && self.uring().register(regions)
     }
 
-    pub(crate) fn is_plain(&self) -> bool {
-        self.uring.borrow().is_plain
+    pub(crate) fn kind(&self) -> RingKind {
+        match &self.uring {
+            None => RingKind::Glommio,
+            Some(uring) if uring.borrow().is_plain => RingKind::Plain,
+            Some(_) => RingKind::Own,
+        }
+    }
+
+    /// The kernel's ring. Files and sockets of a core that has glommio's never ask for it.
+    fn uring(&self) -> RefMut<'_, Uring> {
+        self.uring.as_ref().expect("a core with a ring of its own").borrow_mut()
     }
 
     fn hear_wakes(&self) {
-        tasks::with_wakes(|event| self.uring.borrow_mut().hear_wakes(event));
+        tasks::with_wakes(|event| self.uring().hear_wakes(event));
     }
 
     /// Runs the core until glommio has something to do. `guest` is the ring that glommio would sleep on.
     fn serve(&self, guest: RawFd) {
-        self.uring.borrow_mut().watch_guest(guest);
+        self.uring().watch_guest(guest);
         let entered = Instant::now();
         let mut idle_since = entered;
         let mut looks_for = self.spin;
@@ -141,7 +170,7 @@ impl Ring {
     /// is nothing yet, for so long at most.
     fn look(&self, wait: Option<Duration>) {
         let mut done = self.done.take();
-        self.uring.borrow_mut().enter(wait, &mut done);
+        self.uring().enter(wait, &mut done);
         for Done { who, result } in done.drain(..) {
             match who {
                 WhoFor::Nobody => {}
@@ -162,7 +191,8 @@ impl Ring {
     pub(crate) fn end(self: Rc<Self>, patience: Duration) {
         tasks::end();
         let give_up = Instant::now() + patience;
-        while in_flight() > 0 && Instant::now() < give_up {
+        // glommio's transfers use its own memory.
+        while self.uring.is_some() && in_flight() > 0 && Instant::now() < give_up {
             self.look(Some(Duration::from_millis(1)));
         }
         HERE.set(None);

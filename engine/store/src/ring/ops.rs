@@ -78,7 +78,7 @@ impl Ring {
     pub(crate) unsafe fn run<H: 'static>(self: &Rc<Self>, entry: squeue::Entry, held: H) -> Running<H> {
         let slot = self.ops.borrow_mut().insert(Op::default());
         // SAFETY: what is held is kept until the operation has ended, by `Running` or in its slot.
-        unsafe { self.uring.borrow_mut().ask(entry, WhoFor::Op(slot)) };
+        unsafe { self.uring().ask(entry, WhoFor::Op(slot)) };
         Running { ring: self.clone(), slot, held: Some(held) }
     }
 
@@ -86,7 +86,7 @@ impl Ring {
     pub(crate) fn close(&self, file: OwnedFd) {
         let close = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
         // SAFETY: it points to nothing; the descriptor has no other owner.
-        unsafe { self.uring.borrow_mut().ask(close, WhoFor::Nobody) };
+        unsafe { self.uring().ask(close, WhoFor::Nobody) };
     }
 
     /// The outcome of an operation; its slot is free then.
@@ -147,7 +147,7 @@ impl<H: 'static> Drop for Running<H> {
     }
 }
 
-/// Tells when a socket can go on, in one direction.
+/// Tells when a socket can go on, in one direction. Only for cores with a ring of their own ([`crate::runtime::ring_kind`]).
 #[derive(Debug)]
 pub struct Readiness {
     ring: Rc<Ring>,
@@ -191,7 +191,7 @@ impl Readiness {
             let slot = self.ring.ops.borrow_mut().insert(Op::default());
             let poll = opcode::PollAdd::new(Fd(socket.as_raw_fd()), self.events).build();
             // SAFETY: it points to nothing.
-            unsafe { self.ring.uring.borrow_mut().ask(poll, WhoFor::Op(slot)) };
+            unsafe { self.ring.uring().ask(poll, WhoFor::Op(slot)) };
             self.asked.set(Some(slot));
             slot
         });
@@ -207,7 +207,7 @@ impl Drop for Readiness {
             // The kernel keeps a socket open for as long as it watches it.
             let cancel = opcode::AsyncCancel::new(slot as u64).build();
             // SAFETY: it points to nothing.
-            unsafe { self.ring.uring.borrow_mut().ask(cancel, WhoFor::Nobody) };
+            unsafe { self.ring.uring().ask(cancel, WhoFor::Nobody) };
         }
     }
 }

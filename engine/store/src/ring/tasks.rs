@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
-use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,7 +10,8 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use async_task::{Runnable, Task};
-use rustix::event::{EventfdFlags, eventfd};
+
+use super::guest;
 
 /// Where other threads leave the tasks of a core that they have woken.
 struct Wakes {
@@ -20,6 +20,8 @@ struct Wakes {
     /// The core will look: who wakes next need not tell it.
     told: AtomicBool,
     event: OwnedFd,
+    /// glommio runs the tasks, and must hear of each wake.
+    is_borrowed: bool,
 }
 
 thread_local! {
@@ -42,7 +44,11 @@ impl Wakes {
         let is_here =
             WAKES.try_with(|here| here.borrow().as_ref().is_some_and(|here| Arc::ptr_eq(here, self)));
         if is_here == Ok(true) {
-            return READY.with_borrow_mut(|ready| ready.push_back(task));
+            READY.with_borrow_mut(|ready| ready.push_back(task));
+            if self.is_borrowed && !guest::is_called() {
+                guest::call();
+            }
+            return;
         }
         match &mut *self.lock() {
             Some(tasks) => tasks.push(task),
@@ -56,12 +62,11 @@ impl Wakes {
     }
 }
 
-/// Begins to take tasks on this thread.
-pub(super) fn begin() -> io::Result<()> {
-    let event = eventfd(0, EventfdFlags::CLOEXEC)?;
-    let wakes = Wakes { tasks: Mutex::new(Some(Vec::new())), told: AtomicBool::new(false), event };
+/// Begins to take tasks on this thread. Others write to `event` when they have woken one.
+pub(super) fn begin(event: OwnedFd, is_borrowed: bool) {
+    let wakes =
+        Wakes { tasks: Mutex::new(Some(Vec::new())), told: AtomicBool::new(false), event, is_borrowed };
     WAKES.set(Some(Arc::new(wakes)));
-    Ok(())
 }
 
 /// Ends all tasks of this thread that could run; the others go with who would wake them.

@@ -75,9 +75,6 @@ pub(super) struct Uring {
 impl Uring {
     /// A ring for this thread alone. The kernel does what is left to do for it when the thread asks, never in between
     /// (Linux 6.1), or at least without interrupting it (5.19). Older ones have a plain ring.
-    ///
-    /// Not glommio's rings, though they serve those kernels too: what ours saves is the way through glommio's scheduler, a plain
-    /// one too, and a second disk and network that only old machines run would be the ones that nobody tests.
     pub(super) fn open() -> io::Result<Uring> {
         let told = || IoUring::builder().setup_cqsize(COMPLETIONS).setup_taskrun_flag().clone();
         let ring = told().setup_single_issuer().setup_defer_taskrun().build(ENTRIES);

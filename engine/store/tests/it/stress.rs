@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::{on_executor, real_dir};
+use crate::common::{on, real_dir};
 use engine::base::Signal;
 use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
-use store::runtime::spawn;
+use store::runtime::{ExecutorSettings, RingKind, spawn};
 use store::{DiskSettings, RingDisk, fairness};
 
 const REQUESTS_AT_ONCE: usize = 8 * 5;
@@ -85,9 +85,11 @@ fn forty_requests_over_one_group_commit_never_hang() {
     let progress = Arc::new(AtomicU64::new(0));
     let (counter, dir) = (progress.clone(), real_dir());
     let load = std::thread::spawn(move || {
-        for _ in 0..RUNS {
+        for ring in RingKind::ALL.into_iter().cycle().take(RUNS) {
+            let settings =
+                ExecutorSettings { pool_bytes: 8 * IO_BYTES_MAX, ring, ..ExecutorSettings::default() };
             let counter = counter.clone();
-            on_executor(dir.path(), 8 * IO_BYTES_MAX, move |dir| async move {
+            on(settings, dir.path(), move |dir| async move {
                 let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
                 let commits = Rc::new(Commits::default());
                 let clients: Vec<_> =

@@ -6,19 +6,20 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 use futures_util::future::{Either, join_all, poll_immediate, select};
-use store::runtime::{ExecutorSettings, Readiness, sleep, spawn, start};
+use store::runtime::{ExecutorSettings, Readiness, RingKind, ring_kind, sleep, spawn, start};
 use store::{DiskSettings, RingDisk, fairness};
 
 use crate::common::{on_executor, real_dir};
 
-/// With the ring of this kernel, and with one that older kernels have.
+/// With each kind of ring.
 fn on_core<F: Future<Output = ()> + 'static>(job: fn() -> F) {
-    for plain_ring in [false, true] {
-        let settings = ExecutorSettings { plain_ring, ..ExecutorSettings::default() };
+    for ring in RingKind::ALL {
+        let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
         start(settings, job).expect("an executor").join().expect("it ends");
     }
 }
@@ -71,13 +72,41 @@ fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
 fn timers_end_while_the_ring_waits_for_something_that_never_comes() {
     on_core(|| async {
         let (silent, _other) = UnixStream::pair().unwrap();
-        let readiness = Readiness::to_receive();
-        let mut word = pin!(poll_fn(|cx| readiness.poll(silent.as_fd(), cx)));
+        // A core on glommio's rings always waits on a socket: for wakes from other threads.
+        let readiness = (ring_kind() != RingKind::Glommio).then(Readiness::to_receive);
+        let mut word = pin!(poll_fn(|cx| readiness
+            .as_ref()
+            .map_or(Poll::Pending, |ready| ready.poll(silent.as_fd(), cx))));
         for micros in [0, 1, 30, 1000, 5000] {
             let time = pin!(sleep(Duration::from_micros(micros)));
             assert!(matches!(select(&mut word, time).await, Either::Right(_)));
         }
     });
+}
+
+/// What glommio's threads bring back makes it leave its tasks, and go to sleep though they could run.
+#[test]
+fn a_core_that_has_nothing_but_wakes_from_other_threads_misses_none() {
+    for ring in RingKind::ALL {
+        let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
+        let dir = real_dir();
+        let (tell, told) = std::sync::mpsc::channel();
+        let job = move || async move {
+            let disk = RingDisk::open(dir.path(), DiskSettings::default()).await.unwrap();
+            let ask = async |n| {
+                for _ in 0..2000 {
+                    disk.space().await.unwrap();
+                    assert_eq!(store::aside::run(move || n).await, n);
+                }
+            };
+            join_all((0..4).map(ask)).await;
+            tell.send(ring_kind()).unwrap();
+        };
+        let core = start(settings, job).expect("an executor");
+        assert_eq!(told.recv_timeout(Duration::from_secs(120)), Ok(core.started().ring), "{ring:?} hangs");
+        assert_eq!(core.started().ring == RingKind::Glommio, ring == RingKind::Glommio);
+        core.join().expect("it ends");
+    }
 }
 
 /// A fetch checks sixteen partitions in one task. Producers waited for all of them, at each step of their commit.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `bind` | ports: one bound socket per core and listener |
 //! | `ring` | listeners and connections on the executor's ring |
+//! | `on_glommio` | how they wait where that is glommio's |
 //! | `tls` | connections whose bytes are encrypted |
 //! | `either` | a connection of either kind |
 //!
@@ -13,6 +14,7 @@
 
 mod bind;
 mod either;
+mod on_glommio;
 mod ring;
 mod tls;
 

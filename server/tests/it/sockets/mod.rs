@@ -11,7 +11,7 @@ use std::io::{IoSlice, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
 use server::net::socket::{Listener, RingListener, Socket, bind};
-use store::runtime::{ExecutorSettings, start};
+use store::runtime::{ExecutorSettings, RingKind, start};
 
 use crate::harness::PATIENCE;
 
@@ -150,10 +150,13 @@ macro_rules! held_to_the_contract {
     };
 }
 
-/// Runs a job on an executor as the broker has them.
-fn on_ring<F: Future<Output = ()> + 'static>(rule: impl FnOnce() -> F + Send + 'static) {
-    let settings = ExecutorSettings { pool_bytes: 2 << 20, ..ExecutorSettings::default() };
-    start(settings, rule).expect("an executor").join().expect("the rule holds");
+/// Runs a job on executors as the broker has them, with each kind of ring.
+fn on_ring<F: Future<Output = ()> + 'static>(rule: impl FnOnce() -> F + Copy + Send + 'static) {
+    for ring in RingKind::ALL {
+        let settings = ExecutorSettings { pool_bytes: 2 << 20, ring, ..ExecutorSettings::default() };
+        let holds = start(settings, rule).expect("an executor").join();
+        assert!(holds.is_ok(), "the rule does not hold on {ring:?}");
+    }
 }
 
 held_to_the_contract!(RingListener, on_ring);

@@ -1,0 +1,187 @@
+//! Writes, reads, flushes and allocations of an open file, on whichever ring its core has.
+//!
+//! Each keeps its file and its memory until the kernel is through, also when it is given up.
+
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::path::Path;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use engine::io::BLOCK;
+use glommio::GlommioError;
+use glommio::io::{DmaFile, OpenOptions};
+use io_uring::types::{Fd, FsyncFlags};
+use io_uring::{opcode, squeue};
+use rustix::fs::{Mode, OFlags};
+
+use crate::chunk::{Buf, Chunk};
+use crate::file::File;
+use crate::names;
+use crate::ring::{Ring, RingKind, UnderWay, blocking, unattended};
+
+/// A file for direct transfers.
+#[derive(Debug)]
+pub(crate) enum Direct {
+    /// On the core's own ring.
+    Own(OwnedFd, Rc<Ring>),
+    /// glommio transfers from and to its own buffers alone, so each transfer is copied.
+    Glommio(Rc<DmaFile>),
+}
+
+impl Direct {
+    pub(crate) async fn new(file: OwnedFd) -> io::Result<Direct> {
+        let ring = Ring::here();
+        if ring.kind() != RingKind::Glommio {
+            return Ok(Direct::Own(file, ring));
+        }
+        let open = async move {
+            // By descriptor: glommio looks at the path once more, and takes a file that was removed meanwhile for a bug.
+            let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+            OpenOptions::new().read(true).write(true).dma_open(path).await
+        };
+        Ok(Direct::Glommio(Rc::new(by_glommio(open).await?)))
+    }
+
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Direct::Own(file, _) => file.as_fd(),
+            // SAFETY: it is open for as long as `self` lives.
+            Direct::Glommio(file) => unsafe { BorrowedFd::borrow_raw(file.as_raw_fd()) },
+        }
+    }
+
+    pub(crate) fn close(self) {
+        match self {
+            Direct::Own(file, ring) => ring.close(file),
+            Direct::Glommio(file) => drop(file),
+        }
+    }
+}
+
+/// glommio decides by the first file that a core opens on a device whether the device is polled, and an empty one tells it yes:
+/// then the core spins during every transfer. So it is shown one with a block in it, which has no name.
+pub(crate) async fn prime(dir: impl AsRef<Path> + Send + 'static) -> io::Result<()> {
+    if Ring::here().kind() != RingKind::Glommio {
+        return Ok(());
+    }
+    let write = move || -> io::Result<OwnedFd> {
+        let file = rustix::fs::open(
+            dir.as_ref(),
+            OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC,
+            Mode::RUSR | Mode::WUSR,
+        )?;
+        names::write_durably(&file, 0, &[1; BLOCK])?;
+        Ok(file)
+    };
+    Direct::new(blocking(write).await?).await.map(drop)
+}
+
+/// Has glommio do something. Boxed, or every transfer on a ring of our own would carry the room for it.
+fn by_glommio<T: 'static>(
+    work: impl Future<Output = Result<T, GlommioError<()>>> + 'static,
+) -> Pin<Box<impl Future<Output = io::Result<T>>>> {
+    Box::pin(async { unattended(work).await.map_err(plain) })
+}
+
+fn plain(error: GlommioError<()>) -> io::Error {
+    error.raw_os_error().map_or_else(|| io::Error::other(error.to_string()), io::Error::from_raw_os_error)
+}
+
+impl File {
+    /// Has the core's own ring do something, with memory that is `held` meanwhile. What it comes to, and the memory.
+    ///
+    /// # Safety
+    /// Besides this file the entry points to what is `held` alone, which stays where it is when it moves.
+    async unsafe fn run<H: Unpin + 'static>(
+        &self,
+        ring: &Rc<Ring>,
+        entry: squeue::Entry,
+        held: H,
+    ) -> io::Result<(usize, H)> {
+        // SAFETY: the caller's promise; the file stays open with what is held.
+        let (result, (held, ..)) = unsafe { ring.run(entry, (held, self.clone(), UnderWay::begin())) }.await;
+        let value = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))?;
+        Ok((value, held))
+    }
+
+    /// How many bytes were written.
+    pub(crate) async fn write_at(&self, at: u64, chunk: Chunk) -> io::Result<usize> {
+        match self.inner.direct() {
+            Direct::Own(file, ring) => {
+                let (data, len, target) = (chunk.as_ptr(), chunk.len() as u32, Fd(file.as_raw_fd()));
+                let entry = match chunk.registered_as() {
+                    Some(piece) => opcode::WriteFixed::new(target, data, len, piece).offset(at).build(),
+                    None => opcode::Write::new(target, data, len).offset(at).build(),
+                };
+                // SAFETY: the entry points into the chunk, whose memory does not move and which nobody writes to.
+                Ok(unsafe { self.run(ring, entry, chunk) }.await?.0)
+            }
+            Direct::Glommio(file) => {
+                let file = file.clone();
+                by_glommio(async move {
+                    let mut copy = file.alloc_dma_buffer(chunk.len());
+                    copy.as_bytes_mut().copy_from_slice(&chunk);
+                    // The chunk's credit stands for the copy.
+                    file.write_at(copy, at).await
+                })
+                .await
+            }
+        }
+    }
+
+    /// Up to `len` bytes, which `buf` has room for.
+    pub(crate) async fn read_at(&self, at: u64, len: usize, mut buf: Buf) -> io::Result<Chunk> {
+        match self.inner.direct() {
+            Direct::Own(file, ring) => {
+                let (into, target) = (buf.as_mut_ptr(), Fd(file.as_raw_fd()));
+                let entry = match buf.memory.registered_as() {
+                    Some(piece) => opcode::ReadFixed::new(target, into, len as u32, piece).offset(at).build(),
+                    None => opcode::Read::new(target, into, len as u32).offset(at).build(),
+                };
+                // SAFETY: the entry points into the buffer, whose memory does not move; it has `len` bytes, and nobody else has it.
+                let (read, buf) = unsafe { self.run(ring, entry, buf) }.await?;
+                Ok(Chunk::sealed(buf, read))
+            }
+            Direct::Glommio(file) => {
+                let file = file.clone();
+                by_glommio(async move {
+                    let read = file.read_at_aligned(at, len).await?;
+                    buf[..read.len()].copy_from_slice(&read);
+                    Ok(Chunk::sealed(buf, read.len()))
+                })
+                .await
+            }
+        }
+    }
+
+    /// `fdatasync`.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        match self.inner.direct() {
+            Direct::Own(file, ring) => {
+                let flush = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC).build();
+                // SAFETY: it points to nothing.
+                unsafe { self.run(ring, flush, ()) }.await.map(drop)
+            }
+            Direct::Glommio(file) => {
+                let file = file.clone();
+                by_glommio(async move { file.fdatasync().await }).await
+            }
+        }
+    }
+
+    /// Gives it blocks up to a length.
+    pub(crate) async fn allocate(&self, len: u64) -> io::Result<()> {
+        match self.inner.direct() {
+            Direct::Own(file, ring) => {
+                let allocate = opcode::Fallocate::new(Fd(file.as_raw_fd()), len).build();
+                // SAFETY: it points to nothing.
+                unsafe { self.run(ring, allocate, ()) }.await.map(drop)
+            }
+            Direct::Glommio(file) => {
+                let file = file.clone();
+                by_glommio(async move { file.pre_allocate(len, false).await }).await
+            }
+        }
+    }
+}

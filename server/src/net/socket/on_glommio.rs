@@ -1,0 +1,68 @@
+//! Sockets of a core that has glommio's rings. It tells nobody that a socket is ready, so what has to wait is done by it.
+
+use std::cell::RefCell;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd, OwnedFd};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_io::{AsyncRead, AsyncWrite};
+use glommio::net::{TcpListener, TcpStream};
+use rustix::io::{FdFlags, fcntl_setfd};
+
+/// A listening socket.
+#[derive(Debug)]
+pub(super) struct Port(Box<TcpListener>);
+
+impl Port {
+    pub(super) fn new(listening: socket2::Socket) -> Port {
+        // SAFETY: a listening socket, whose ownership moves here.
+        Port(Box::new(unsafe { TcpListener::from_raw_fd(listening.into_raw_fd()) }))
+    }
+
+    /// The next connection, and who it is unless it is gone.
+    pub(super) async fn accept(&self) -> io::Result<(Stream, Option<SocketAddr>)> {
+        let stream = self.0.accept().await?;
+        let peer = stream.peer_addr().ok();
+        Ok((Stream::of(stream)?, peer))
+    }
+}
+
+/// A connection.
+#[derive(Debug)]
+pub(super) struct Stream(Box<RefCell<TcpStream>>);
+
+impl Stream {
+    fn of(stream: TcpStream) -> io::Result<Stream> {
+        let stream = Stream(Box::new(RefCell::new(stream)));
+        fcntl_setfd(&stream, FdFlags::CLOEXEC)?;
+        Ok(stream)
+    }
+
+    pub(super) fn adopt(connected: OwnedFd) -> Stream {
+        // SAFETY: a connected socket, whose ownership moves here.
+        Stream(Box::new(RefCell::new(unsafe { TcpStream::from_raw_fd(connected.into_raw_fd()) })))
+    }
+
+    pub(super) async fn dial(to: SocketAddr) -> io::Result<Stream> {
+        Stream::of(TcpStream::connect(to).await?)
+    }
+
+    pub(super) fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, into)
+    }
+
+    /// Waits for room, and sends of the first part that is not empty.
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        let first = parts.iter().find(|part| !part.is_empty()).map_or(&[][..], |part| part);
+        Pin::new(&mut *self.0.borrow_mut()).poll_write(cx, first)
+    }
+}
+
+impl AsFd for Stream {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: the stream owns the descriptor, is never replaced, and lives as long as `self`.
+        unsafe { BorrowedFd::borrow_raw(self.0.borrow().as_raw_fd()) }
+    }
+}
