@@ -5,7 +5,7 @@ use std::process::Command;
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     // Its tests run cores: see `store::ring`.
-    println!("cargo:rustc-link-arg=-Wl,--wrap=__sys_io_uring_enter2");
+    println!("cargo:rustc-link-arg=-Wl,--wrap=__sys_io_uring_enter2,--wrap=__sys_io_uring_register");
     println!("cargo:rustc-env=RINGLOG_COMMIT={}", commit());
 }
 

@@ -2,5 +2,5 @@
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    println!("cargo:rustc-link-arg=-Wl,--wrap=__sys_io_uring_enter2");
+    println!("cargo:rustc-link-arg=-Wl,--wrap=__sys_io_uring_enter2,--wrap=__sys_io_uring_register");
 }

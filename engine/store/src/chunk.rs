@@ -46,14 +46,14 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    pub(crate) fn sealed(buf: Buf, len: usize) -> Chunk {
+    pub(crate) fn sealed(mut buf: Buf, len: usize) -> Chunk {
         assert!(len <= buf.len(), "{len} bytes of a buffer of {}", buf.len());
+        buf.memory.seal(len);
         Chunk { buf: Kept::new(buf), len }
     }
 
-    /// The piece of registered memory that it lies in.
-    pub(crate) fn registered_as(&self) -> Option<u16> {
-        self.buf.memory.registered_as()
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.buf.memory
     }
 }
 

@@ -10,6 +10,7 @@
 //! | [`heap`] | gives back what the heap no longer uses |
 //! | [`lend`] | record bytes lent to another core |
 //! | `memory` | one registered region per executor |
+//! | `guest_region` | glommio's, where a core has its rings |
 //! | `pool` | the same, handed out by credit |
 //! | `chunk` | a buffer being filled, and its sealed, shared form |
 //! | `file` | an open file |
@@ -48,6 +49,7 @@ mod disk;
 mod failpoint;
 mod faults;
 mod file;
+mod guest_region;
 mod in_place;
 mod memory;
 mod names;

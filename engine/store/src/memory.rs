@@ -9,11 +9,18 @@ use std::rc::Rc;
 
 use buddy_alloc::buddy_alloc::{BuddyAlloc, BuddyAllocParam};
 use engine::io::BLOCK;
+use glommio::io::{DmaBuffer, ReadResult};
 
+use crate::guest_region::GuestRegion;
 use crate::large_pages;
 
 /// The kernel takes no larger piece of a region at once.
 const PIECE: usize = 1 << 30;
+
+/// The size of a region from which so many bytes can be taken: the allocator keeps its bit maps, at most six bits a block, inside.
+pub(crate) fn region_bytes(bytes: usize) -> usize {
+    (bytes + bytes / BLOCK + 64 * 1024).next_multiple_of(BLOCK)
+}
 
 /// A region, and which of its blocks are free.
 pub(crate) struct Region {
@@ -27,8 +34,7 @@ pub(crate) struct Region {
 impl Region {
     /// One from which `bytes` can be taken in whole buffers, filled with large pages as far as there are any.
     pub(crate) fn new(bytes: usize) -> std::io::Result<Rc<Region>> {
-        // The allocator keeps its bit maps, at most six bits a block, inside the region.
-        let bytes = (bytes + bytes / BLOCK + 64 * 1024).next_multiple_of(BLOCK);
+        let bytes = region_bytes(bytes);
         // SAFETY: a fresh private mapping without an address of its own.
         let start = unsafe {
             libc::mmap(
@@ -65,7 +71,7 @@ impl Region {
     /// A buffer of `bytes`, a power of two of at least a block, if the region has one.
     pub(crate) fn take(self: &Rc<Self>, bytes: usize) -> Option<Memory> {
         let at = NonNull::new(self.blocks.borrow_mut().malloc(bytes))?;
-        Some(Memory { at, bytes, home: Some(self.clone()) })
+        Some(Memory { at, bytes, home: Home::Region(self.clone()) })
     }
 }
 
@@ -86,8 +92,19 @@ impl fmt::Debug for Region {
 pub(crate) struct Memory {
     at: NonNull<u8>,
     bytes: usize,
-    /// `None`: the heap.
-    home: Option<Rc<Region>>,
+    home: Home,
+}
+
+/// Whose a buffer is.
+enum Home {
+    Region(Rc<Region>),
+    Heap,
+    /// glommio writes from nothing but its own buffers …
+    Glommio(Rc<DmaBuffer>),
+    /// … and reads into nothing else. Such a one is sealed at once.
+    Read {
+        _bytes: Box<ReadResult>,
+    },
 }
 
 impl Memory {
@@ -97,7 +114,36 @@ impl Memory {
         // SAFETY: a buffer has at least a block.
         let at = unsafe { alloc_zeroed(layout) };
         let at = NonNull::new(at).unwrap_or_else(|| handle_alloc_error(layout));
-        Memory { at, bytes, home: None }
+        Memory { at, bytes, home: Home::Heap }
+    }
+
+    /// A buffer of `bytes` from glommio's region, if that has one.
+    pub(crate) fn from_glommio(region: GuestRegion, bytes: usize) -> Option<Memory> {
+        let mut buffer = glommio::allocate_dma_buffer(bytes);
+        let at = NonNull::new(buffer.as_mut_ptr()).filter(|at| region.holds(at.as_ptr()))?;
+        Some(Memory { at, bytes, home: Home::Glommio(Rc::new(buffer)) })
+    }
+
+    /// What glommio has read. Nobody may write to it.
+    pub(crate) fn from_read(read: ReadResult) -> Memory {
+        Memory {
+            at: NonNull::from(&*read).cast(),
+            bytes: read.len(),
+            home: Home::Read { _bytes: Box::new(read) },
+        }
+    }
+
+    /// No more than `len` bytes will be written from it: glommio writes whole buffers.
+    pub(crate) fn seal(&mut self, len: usize) {
+        if let Home::Glommio(buffer) = &mut self.home {
+            Rc::get_mut(buffer).expect("it is sealed before it is shared").trim_to_size(len);
+        }
+    }
+
+    /// The buffer as glommio knows it, if it is one of its own.
+    pub(crate) fn of_glommio(&self) -> Option<Rc<DmaBuffer>> {
+        let Home::Glommio(buffer) = &self.home else { return None };
+        Some(buffer.clone())
     }
 
     fn layout(bytes: usize) -> Layout {
@@ -106,10 +152,10 @@ impl Memory {
 
     /// The piece of its region that the ring knows and this buffer lies in.
     pub(crate) fn registered_as(&self) -> Option<u16> {
-        let region = self.home.as_ref().filter(|region| region.registered.get())?;
+        let Home::Region(region) = &self.home else { return None };
         let at = self.at.addr().get() - region.start.addr().get();
         let piece = at / PIECE;
-        (piece == (at + self.bytes - 1) / PIECE).then_some(piece as u16)
+        (region.registered.get() && piece == (at + self.bytes - 1) / PIECE).then_some(piece as u16)
     }
 }
 
@@ -132,9 +178,10 @@ impl DerefMut for Memory {
 impl Drop for Memory {
     fn drop(&mut self) {
         match &self.home {
-            Some(region) => region.blocks.borrow_mut().free(self.at.as_ptr()),
+            Home::Region(region) => region.blocks.borrow_mut().free(self.at.as_ptr()),
             // SAFETY: allocated with this layout.
-            None => unsafe { dealloc(self.at.as_ptr(), Memory::layout(self.bytes)) },
+            Home::Heap => unsafe { dealloc(self.at.as_ptr(), Memory::layout(self.bytes)) },
+            Home::Glommio(_) | Home::Read { .. } => {}
         }
     }
 }

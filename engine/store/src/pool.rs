@@ -9,8 +9,9 @@ use std::rc::Rc;
 
 use engine::io::{Credit, Credits, IO_BYTES_MAX};
 
+use crate::guest_region::GuestRegion;
 use crate::memory::{Memory, Region};
-use crate::ring::Ring;
+use crate::ring::{Ring, RingKind};
 
 /// Smallest pool: a few of the largest buffers.
 pub(crate) const POOL_BYTES_MIN: usize = 8 * IO_BYTES_MAX;
@@ -33,8 +34,14 @@ pub struct PoolStats {
 }
 
 #[derive(Debug)]
+enum Source {
+    Own(Rc<Region>),
+    Glommio(GuestRegion),
+}
+
+#[derive(Debug)]
 pub(crate) struct Pool {
-    region: Rc<Region>,
+    source: Source,
     misses: Cell<u64>,
     pub(crate) credits: Rc<Credits>,
 }
@@ -43,10 +50,16 @@ impl Pool {
     /// Makes this thread's pool. Whether the ring knows its memory.
     pub(crate) fn make(size: usize, ring: &Ring) -> std::io::Result<bool> {
         assert!(size.is_multiple_of(IO_BYTES_MAX) && size >= POOL_BYTES_MIN, "pool of {size} bytes");
-        let region = Region::new(size)?;
-        let registered = ring.register(&region.pieces());
-        region.registered.set(registered);
-        POOL.set(Some(Rc::new(Pool { region, misses: Cell::new(0), credits: Credits::new(size) })));
+        let (source, registered) = if ring.kind() == RingKind::Glommio {
+            let region = GuestRegion::here();
+            (Source::Glommio(region), region.registered)
+        } else {
+            let region = Region::new(size)?;
+            let registered = ring.register(&region.pieces());
+            region.registered.set(registered);
+            (Source::Own(region), registered)
+        };
+        POOL.set(Some(Rc::new(Pool { source, misses: Cell::new(0), credits: Credits::new(size) })));
         Ok(registered)
     }
 
@@ -70,7 +83,10 @@ impl Pool {
 
     /// Memory of the region for a credit, if it has a block of that size.
     pub(crate) fn take(&self, credit: &Credit) -> Option<Memory> {
-        self.region.take(credit.bytes())
+        match &self.source {
+            Source::Own(region) => region.take(credit.bytes()),
+            Source::Glommio(region) => Memory::from_glommio(*region, credit.bytes()),
+        }
     }
 
     /// Memory for a credit, wherever there is some.

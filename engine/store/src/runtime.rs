@@ -20,6 +20,7 @@ use glommio::{
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::memory::region_bytes;
 use crate::pool::{POOL_BYTES_MIN, Pool};
 use crate::ring::{self, Ring, Sleep};
 use crate::watch::with_watch;
@@ -39,10 +40,7 @@ const MEMLOCK_MIN: u64 = 512 * 1024;
 /// What glommio has of memory for transfers: beside a ring of our own it makes none.
 const GUEST_MEMORY: usize = 64 * 1024;
 
-/// What it has where it makes them: copies of those under way. More come from the heap.
-const COPIES_MEMORY: usize = 8 * 1024 * 1024;
-
-/// Entries of each of its rings there. As many completions at once make it leave its tasks.
+/// Entries of each of its rings where it does. As many completions at once make it leave its tasks.
 const GLOMMIO_RING_DEPTH: usize = 1024;
 
 /// How long an executor that ends waits for what the disk still does for it.
@@ -200,7 +198,7 @@ where
         .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS));
     let builder = match settings.ring {
         RingKind::Glommio => builder
-            .io_memory(COPIES_MEMORY)
+            .io_memory(region_bytes(pool_bytes))
             .ring_depth(GLOMMIO_RING_DEPTH)
             .spin_before_park(settings.spin_before_park),
         RingKind::Own | RingKind::Plain => builder,

@@ -17,6 +17,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::chunk::{Buf, Chunk};
 use crate::file::File;
+use crate::memory::Memory;
 use crate::names;
 use crate::ring::{Ring, RingKind, UnderWay, blocking, unattended};
 
@@ -25,7 +26,7 @@ use crate::ring::{Ring, RingKind, UnderWay, blocking, unattended};
 pub(crate) enum Direct {
     /// On the core's own ring.
     Own(OwnedFd, Rc<Ring>),
-    /// glommio transfers from and to its own buffers alone, so each transfer is copied.
+    /// On glommio's.
     Glommio(Rc<DmaFile>),
 }
 
@@ -110,7 +111,7 @@ impl File {
         match self.inner.direct() {
             Direct::Own(file, ring) => {
                 let (data, len, target) = (chunk.as_ptr(), chunk.len() as u32, Fd(file.as_raw_fd()));
-                let entry = match chunk.registered_as() {
+                let entry = match chunk.memory().registered_as() {
                     Some(piece) => opcode::WriteFixed::new(target, data, len, piece).offset(at).build(),
                     None => opcode::Write::new(target, data, len).offset(at).build(),
                 };
@@ -120,10 +121,13 @@ impl File {
             Direct::Glommio(file) => {
                 let file = file.clone();
                 by_glommio(async move {
-                    let mut copy = file.alloc_dma_buffer(chunk.len());
-                    copy.as_bytes_mut().copy_from_slice(&chunk);
-                    // The chunk's credit stands for the copy.
-                    file.write_at(copy, at).await
+                    // What was read, or lies on the heap, is copied.
+                    let buffer = chunk.memory().of_glommio().unwrap_or_else(|| {
+                        let mut copy = file.alloc_dma_buffer(chunk.len());
+                        copy.as_bytes_mut().copy_from_slice(&chunk);
+                        Rc::new(copy)
+                    });
+                    file.write_rc_at(buffer, at).await
                 })
                 .await
             }
@@ -145,10 +149,13 @@ impl File {
             }
             Direct::Glommio(file) => {
                 let file = file.clone();
+                // glommio takes a buffer itself: this one's place and credit are for that.
+                let Buf { memory, _credit } = buf;
+                drop(memory);
                 by_glommio(async move {
-                    let read = file.read_at_aligned(at, len).await?;
-                    buf[..read.len()].copy_from_slice(&read);
-                    Ok(Chunk::sealed(buf, read.len()))
+                    let memory = Memory::from_read(file.read_at_aligned(at, len).await?);
+                    let read = memory.len();
+                    Ok(Chunk::sealed(Buf { memory, _credit }, read))
                 })
                 .await
             }

@@ -2,7 +2,7 @@
 
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use store::large_pages::filled_bytes;
-use store::runtime::{ExecutorSettings, start};
+use store::runtime::{ExecutorSettings, RingKind, start};
 
 /// The first and the last of a region may be cut.
 const CUT: usize = 2 * 2 * 1024 * 1024;
@@ -10,9 +10,14 @@ const CUT: usize = 2 * 2 * 1024 * 1024;
 #[test]
 fn a_pool_is_filled_with_large_pages_that_the_rest_of_the_process_may_not_have() {
     disable_transparent_huge_pages(true).unwrap();
-    let settings = ExecutorSettings::default();
-    let pool_bytes = settings.pool_bytes;
-    let filled = start(settings, || async { filled_bytes() }).unwrap().join().unwrap();
-    assert!((pool_bytes - CUT..=pool_bytes + CUT).contains(&filled), "{filled} of {pool_bytes} bytes");
+    for ring in RingKind::ALL {
+        let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
+        let (pool_bytes, before) = (settings.pool_bytes, filled_bytes());
+        let filled = start(settings, || async { filled_bytes() }).unwrap().join().unwrap() - before;
+        assert!(
+            (pool_bytes - CUT..=pool_bytes + CUT).contains(&filled),
+            "{ring:?}: {filled} of {pool_bytes} bytes"
+        );
+    }
     assert!(transparent_huge_pages_are_disabled().unwrap(), "it is forbidden again");
 }

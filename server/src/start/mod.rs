@@ -341,7 +341,7 @@ fn start_cores(
         }
         return Err(error);
     }
-    if cores.iter().any(|c| !c.started().registered && c.started().ring != RingKind::Glommio) {
+    if cores.iter().any(|c| !c.started().registered) {
         tracing::warn!(
             "the limit on locked memory is too low to register the I/O buffers: transfers cost a little more; \
              raise it with `ulimit -l` to three times memory.pool_bytes"

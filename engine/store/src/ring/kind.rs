@@ -9,7 +9,7 @@ pub enum RingKind {
     Own,
     /// A ring of its own that asks nothing of the kernel that Linux 5.8 has not.
     Plain,
-    /// glommio's rings, by way of its scheduler: more calls of the kernel, and a copy for each transfer.
+    /// glommio's rings, by way of its scheduler: more calls of the kernel for each request.
     Glommio,
 }
 

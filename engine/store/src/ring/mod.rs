@@ -117,7 +117,7 @@ impl Ring {
 
     /// Lets the kernel use this region for transfers without looking its pages up each time.
     pub(crate) fn register(&self, regions: &[libc::iovec]) -> bool {
-        self.uring.is_some() && self.uring().register(regions)
+        self.uring().register(regions)
     }
 
     pub(crate) fn kind(&self) -> RingKind {
@@ -191,7 +191,7 @@ impl Ring {
     pub(crate) fn end(self: Rc<Self>, patience: Duration) {
         tasks::end();
         let give_up = Instant::now() + patience;
-        // glommio's transfers use its own memory.
+        // glommio keeps what its own transfers use.
         while self.uring.is_some() && in_flight() > 0 && Instant::now() < give_up {
             self.look(Some(Duration::from_millis(1)));
         }

@@ -1,19 +1,29 @@
 //! The pool's bounds and the deadlines, on a real disk.
 
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::common::{on_executor, real_dir};
+use crate::common::{on, real_dir};
 use engine::io::{BLOCK, Disk, DiskFault, FileName, IO_BYTES_MAX, Open};
-use store::runtime::{sleep, spawn};
+use store::runtime::{ExecutorSettings, RingKind, sleep, spawn};
 use store::{DiskSettings, FaultPoints, RingDisk};
 
 const POOL: usize = 8 * IO_BYTES_MAX;
 
+fn on_each_ring<F: Future<Output = ()> + 'static>(job: fn(PathBuf) -> F) {
+    for ring in RingKind::ALL {
+        on(
+            ExecutorSettings { pool_bytes: POOL, ring, ..ExecutorSettings::default() },
+            real_dir().path(),
+            job,
+        );
+    }
+}
+
 #[test]
 fn take_says_no_when_the_pool_is_out_and_yes_when_a_chunk_drops() {
-    let dir = real_dir();
-    on_executor(dir.path(), POOL, |dir| async move {
+    on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         assert_eq!(disk.pool_free(), POOL);
         let mut held: Vec<_> = std::iter::from_fn(|| disk.take(IO_BYTES_MAX)).collect();
@@ -31,8 +41,7 @@ fn take_says_no_when_the_pool_is_out_and_yes_when_a_chunk_drops() {
 
 #[test]
 fn readers_hold_at_most_half_and_wait_for_the_rest() {
-    let dir = real_dir();
-    on_executor(dir.path(), POOL, |dir| async move {
+    on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         let file = disk.open(&FileName::new("a"), Open::OrCreate).await.unwrap();
         let mut buf = disk.take(IO_BYTES_MAX).unwrap();
@@ -56,8 +65,7 @@ fn readers_hold_at_most_half_and_wait_for_the_rest() {
 
 #[test]
 fn readers_leave_the_writer_its_part() {
-    let dir = real_dir();
-    on_executor(dir.path(), POOL, |dir| async move {
+    on_each_ring(|dir| async move {
         let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
         let file = disk.open(&FileName::new("a"), Open::OrCreate).await.unwrap();
         disk.write(&file, 0, disk.seal(disk.take(BLOCK).unwrap(), BLOCK)).await.unwrap();
@@ -73,8 +81,7 @@ fn readers_leave_the_writer_its_part() {
 
 #[test]
 fn a_write_that_hangs_times_out_and_keeps_its_buffer_until_it_is_through() {
-    let dir = real_dir();
-    on_executor(dir.path(), POOL, |dir| async move {
+    on_each_ring(|dir| async move {
         let faults = Rc::new(FaultPoints::default());
         let settings = DiskSettings { deadline: Duration::from_millis(200), ..DiskSettings::default() };
         let disk = RingDisk::open_faulty(dir, settings, faults.clone()).await.unwrap();
