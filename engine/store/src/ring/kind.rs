@@ -17,7 +17,8 @@ impl RingKind {
     /// All of them.
     pub const ALL: [RingKind; 3] = [RingKind::Own, RingKind::Plain, RingKind::Glommio];
 
-    /// What this kernel gets. Before Linux 5.12 io_uring did its blocking work in another way, and glommio has run on those for years.
+    /// What this kernel gets. Before Linux 5.12 io_uring did its blocking work in another way, and glommio was made for that one.
+    /// The kernel is asked and not its version: late releases of 5.10 have the newer io_uring.
     #[must_use]
     pub fn of_kernel() -> RingKind {
         match IoUring::new(1) {
