@@ -53,6 +53,8 @@ fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
                 }
             })
         };
+        // At most: a turn has 30 µs, on glommio's rings 200.
+        let steps_of_a_turn = if ring_kind() == RingKind::Glommio { 10 } else { 2 };
         let _workers: Vec<_> = (0..WORKERS).map(work).collect();
         for _ in 0..50 {
             let mut timer = pin!(sleep(WAIT));
@@ -62,8 +64,8 @@ fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
             if !is_over {
                 timer.await;
             }
-            // A turn has two steps at most: one round, and the turn in which the time came.
-            assert!(steps_since.take() <= 2 * WORKERS + 2);
+            // One round, and the turn in which the time came.
+            assert!(steps_since.take() <= steps_of_a_turn * (WORKERS + 1));
         }
     });
 }
