@@ -17,7 +17,7 @@ use glommio::timer::Timer;
 use super::{Ring, tasks};
 
 /// Tasks run for so long before the rings are looked at. A look at glommio's takes several calls of the kernel: with the turn of a
-/// ring of our own, a saturated core lost a fifth of its throughput.
+/// ring of our own, a saturated core had about a tenth less throughput.
 const TURN: Duration = Duration::from_micros(200);
 
 /// How far ahead the timer lies that stands for "when the rings were looked at". A task that wakes itself runs again before that.
