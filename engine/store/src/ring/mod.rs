@@ -49,6 +49,10 @@ use uring::{Done, Uring, WhoFor};
 /// out, its write returns, its flush goes out, its flush returns), so a short time pays (`engine/docs/architecture.md`).
 pub(crate) const TURN: Duration = Duration::from_micros(30);
 
+/// The first turn of a core that has slept, unless the disk has something to do for it. What woke it passes through half a dozen tasks
+/// whose memory is in no cache any more, and a look in between only makes that longer.
+const FIRST_TURN: Duration = Duration::from_micros(150);
+
 /// While glommio does something for a core it has its turn at least so often: it can go to sleep with tasks that could run.
 const GUEST_WAITS_MAX: Duration = Duration::from_millis(2);
 
@@ -143,8 +147,9 @@ impl Ring {
         let entered = Instant::now();
         let mut idle_since = entered;
         let mut looks_for = self.spin;
+        let mut turn = TURN;
         loop {
-            tasks::run(TURN);
+            tasks::run(std::mem::replace(&mut turn, TURN));
             let now = Instant::now();
             let guests_turn = guest::is_at_work().then(|| entered + GUEST_WAITS_MAX);
             if guest::is_called() || guests_turn.is_some_and(|at| at <= now) {
@@ -162,6 +167,9 @@ impl Ring {
                 let woken = Instant::now();
                 looks_for = if woken - idle_since < NAP { NAP.max(self.spin) } else { self.spin };
                 idle_since = woken;
+                if in_flight() == 0 {
+                    turn = FIRST_TURN;
+                }
             }
         }
     }

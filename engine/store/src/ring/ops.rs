@@ -12,8 +12,8 @@ use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
 use slab::Slab;
 
-use super::Ring;
 use super::uring::WhoFor;
+use super::{Ring, TURN, tasks};
 
 /// One operation, until its outcome is taken.
 #[derive(Debug, Default)]
@@ -79,6 +79,8 @@ impl Ring {
         let slot = self.ops.borrow_mut().insert(Op::default());
         // SAFETY: what is held is kept until the operation has ended, by `Running` or in its slot.
         unsafe { self.uring().ask(entry, WhoFor::Op(slot)) };
+        // It leaves with the next look.
+        tasks::cut_turn(TURN);
         Running { ring: self.clone(), slot, held: Some(held) }
     }
 

@@ -29,8 +29,8 @@ thread_local! {
     static READY: RefCell<VecDeque<Runnable>> = const { RefCell::new(VecDeque::new()) };
     /// Who goes on when the ring was looked at.
     static YIELDED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
-    /// When this turn of the tasks ends.
-    static TURN_ENDS: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// When this turn of the tasks began, and when it ends.
+    static THIS_TURN: Cell<Option<(Instant, Instant)>> = const { Cell::new(None) };
     /// Whether somebody has taken a step of long work in it.
     static STEPPED: Cell<bool> = const { Cell::new(false) };
 }
@@ -90,15 +90,20 @@ pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
 
 /// Runs tasks until none is ready, or the turn is over.
 pub(super) fn run(turn: Duration) {
-    let ends = Instant::now() + turn;
-    TURN_ENDS.set(Some(ends));
+    let now = Instant::now();
+    THIS_TURN.set(Some((now, now + turn)));
     STEPPED.set(false);
     while let Some(task) = READY.with_borrow_mut(VecDeque::pop_front) {
         task.run();
-        if Instant::now() >= ends {
+        if turn_is_over(Instant::now()) {
             return;
         }
     }
+}
+
+/// This turn lasts no longer than that.
+pub(super) fn cut_turn(turn: Duration) {
+    THIS_TURN.set(THIS_TURN.get().map(|(began, ends)| (began, ends.min(began + turn))));
 }
 
 /// Whether somebody could go on at once, or as soon as the ring was looked at.
@@ -108,7 +113,7 @@ pub(super) fn are_ready() -> bool {
 
 /// Whether the ring should have its turn.
 pub(crate) fn turn_is_over(now: Instant) -> bool {
-    TURN_ENDS.get().is_none_or(|ends| now >= ends)
+    THIS_TURN.get().is_none_or(|(_, ends)| now >= ends)
 }
 
 /// Whether a step of long work may begin. The first of a turn always may: on a slow machine the turn is over before anybody asks.

@@ -35,6 +35,38 @@ fn who_lets_the_ring_have_its_turn_goes_on_though_nothing_else_happens() {
     });
 }
 
+/// Whether a task that has worked for longer than a usual turn goes on without a look at the ring.
+async fn goes_on_after_a_usual_turn() -> bool {
+    let (work, began) = (fairness::begin(), Instant::now());
+    while began.elapsed() < Duration::from_micros(35) {}
+    poll_immediate(work.end()).await.is_some()
+}
+
+#[test]
+fn a_core_that_has_slept_has_a_longer_turn_unless_a_write_waits_for_its_end() {
+    let dir = real_dir();
+    on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
+        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+        let file = disk.open(&FileName::new("f"), Open::OrCreate).await.unwrap();
+        let mut longer_turns = 0;
+        // The machine may take the time of any turn away.
+        for round in 0.. {
+            assert!(round < 5000, "{longer_turns} longer turns");
+            sleep(Duration::from_millis(1)).await;
+            longer_turns += u32::from(goes_on_after_a_usual_turn().await);
+
+            sleep(Duration::from_millis(1)).await;
+            let mut write = pin!(disk.write(&file, 0, disk.seal(disk.take(BLOCK).unwrap(), BLOCK)));
+            assert!(poll_immediate(&mut write).await.is_none());
+            assert!(!goes_on_after_a_usual_turn().await);
+            write.await.unwrap();
+            if longer_turns == 50 {
+                break;
+            }
+        }
+    });
+}
+
 /// Counted in steps of others and not in time, which the machine may take away at any moment.
 #[test]
 fn a_timer_that_is_due_waits_for_one_round_of_those_that_always_work() {
