@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::base::{CoreId, NodeId, Signal};
+use crate::base::{CoreId, Instant, NodeId, Signal};
 use crate::io::Address;
 use crate::peer::{Guest, Intake, Malformed, Message, Place, Secret, Unsent, Window};
 
@@ -56,6 +56,8 @@ pub(crate) struct Outgoing {
 pub(crate) struct Incoming {
     pub(crate) guest: Guest,
     pub(crate) intake: RefCell<Intake>,
+    /// When its last frame came.
+    pub(crate) heard: Cell<Instant>,
     /// Something may have to be acknowledged.
     pub(crate) changed: Signal,
     /// Another connection took its place, or this broker ends.
@@ -63,6 +65,12 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
+    fn wake_if_due(&self) {
+        if self.intake.borrow().is_due(self.heard.get()) {
+            self.changed.notify();
+        }
+    }
+
     pub(crate) fn end(&self) {
         self.is_over.set(true);
         self.changed.notify();
@@ -126,7 +134,7 @@ impl Peers {
     pub fn try_receive(&self) -> Option<PeerMessage> {
         let (incoming, bytes) = self.came.borrow_mut().pop_front()?;
         incoming.intake.borrow_mut().take();
-        incoming.changed.notify();
+        incoming.wake_if_due();
         let Guest { node: from, core, incarnation, .. } = incoming.guest;
         Some(PeerMessage { from, core, incarnation, bytes })
     }
@@ -187,7 +195,7 @@ impl Peers {
     }
 
     /// A connection begins to count. `None` if a newer one is there, there are too many, or this broker ends.
-    pub(crate) fn enter(&self, guest: Guest, guests_max: usize) -> Option<Rc<Incoming>> {
+    pub(crate) fn enter(&self, guest: Guest, guests_max: usize, now: Instant) -> Option<Rc<Incoming>> {
         if self.has_ended.get() {
             return None;
         }
@@ -202,6 +210,7 @@ impl Peers {
         let new = Rc::new(Incoming {
             guest,
             intake: RefCell::default(),
+            heard: Cell::new(now),
             changed: Signal::new(),
             is_over: Cell::new(false),
         });
@@ -220,12 +229,13 @@ impl Peers {
 
     /// A part of a message came.
     pub(crate) fn take_in(&self, from: &Rc<Incoming>, place: Place, bytes: Bytes) -> Result<(), Malformed> {
-        match from.intake.borrow_mut().came(place, bytes)? {
+        let whole = from.intake.borrow_mut().came(place, bytes)?;
+        match whole {
             Some(message) => {
                 self.came.borrow_mut().push_back((from.clone(), message));
                 self.changed.notify();
             }
-            None => from.changed.notify(),
+            None => from.wake_if_due(),
         }
         Ok(())
     }

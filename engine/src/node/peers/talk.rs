@@ -59,7 +59,7 @@ impl<R: Runtime> Core<R> {
                 let changed = outgoing.changed.wait();
                 let next = outgoing.window.borrow_mut().next_part();
                 if let Some((place, part)) = next {
-                    let (head, mut pieces) = (part_head(place), part.pieces().into_vec());
+                    let (head, mut pieces) = (part_head(place), part.pieces());
                     pieces.insert(0, &head);
                     link.send(&pieces).await?;
                 } else if probe.take() {
@@ -93,7 +93,7 @@ impl<R: Runtime> Core<R> {
 
     /// Takes in what comes over a connection, until that ends.
     pub(super) async fn hear(&self, incoming: &Rc<Incoming>, link: &impl Link) -> Over {
-        let (heard, probed) = (Cell::new(self.monotonic()), Cell::new(false));
+        let (heard, probed) = (&incoming.heard, Cell::new(false));
         let receives = async {
             loop {
                 let frame = link.receive(PART_HEAD_BYTES + PART_BYTES_MAX).await?;

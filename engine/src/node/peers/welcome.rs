@@ -104,7 +104,7 @@ impl<R: Runtime> Core<R> {
     }
 
     async fn host_guest(self: Rc<Self>, guest: Guest, link: impl Link) {
-        let Some(incoming) = self.peers.enter(guest, GUESTS_MAX) else { return };
+        let Some(incoming) = self.peers.enter(guest, GUESTS_MAX, self.monotonic()) else { return };
         tracing::debug!(broker = guest.node.0, core = guest.core.0, "another broker connected");
         let over = self.hear(&incoming, &link).await;
         tracing::debug!(
