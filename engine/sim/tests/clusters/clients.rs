@@ -238,6 +238,8 @@ fn a_leader_that_is_cut_off_denies_nothing_that_its_successor_has() {
         let elsewhere = ErrorCode::NotLeaderOrFollower;
         assert_eq!(ahead(old, 2), (elsewhere, elsewhere), "seed {seed}");
         assert_eq!(cluster.ask_epoch_end(old, 1), elsewhere, "seed {seed}");
+        assert_eq!(cluster.delete_orders(old, 2).0, elsewhere, "seed {seed}");
+        assert_eq!(cluster.delete_orders(new, 3).0, ErrorCode::OffsetOutOfRange, "seed {seed}");
         let denied = (ErrorCode::OutOfOrderSequenceNumber, ErrorCode::OffsetOutOfRange);
         assert_eq!(ahead(new, 3), denied, "seed {seed}: the real leader knows");
         assert_eq!(cluster.ask_epoch_end(new, 9), ErrorCode::None, "seed {seed}");

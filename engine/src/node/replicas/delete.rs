@@ -19,7 +19,10 @@ impl<R: Runtime> Core<R> {
         limit: Duration,
     ) -> Vec<Option<Result<Offset, DeleteRecordsError>>> {
         let outcomes = self.shard.delete_records(wants).await;
-        let mut outcomes: Vec<_> = outcomes.into_iter().map(Some).collect();
+        let told = |(want, outcome): (&DeleteRecords, Result<_, _>)| {
+            Some(outcome.map_err(|error| self.refusal_to_delete(want.key, error)))
+        };
+        let mut outcomes: Vec<_> = wants.iter().zip(outcomes).map(told).collect();
         let give_up = self.monotonic().after(limit);
         for (want, outcome) in wants.iter().zip(&mut outcomes) {
             let Some(Ok(log_start)) = *outcome else { continue };

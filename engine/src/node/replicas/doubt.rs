@@ -12,7 +12,7 @@ use crate::io::Runtime;
 use crate::log::EpochEnd;
 use crate::log::producers::ProducerError;
 use crate::node::core::Core;
-use crate::shard::{AppendError, FetchError, Glance, Place};
+use crate::shard::{AppendError, DeleteRecordsError, FetchError, Glance, Place};
 
 impl<R: Runtime> Core<R> {
     fn may_be_replaced(&self, key: PartitionKey) -> bool {
@@ -23,6 +23,16 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) fn refusal(&self, key: PartitionKey, error: AppendError) -> AppendError {
         let is_gap = matches!(error, AppendError::Producer(ProducerError::OutOfOrder { .. }));
         if is_gap && self.may_be_replaced(key) { AppendError::NotLeader } else { error }
+    }
+
+    /// What somebody is told whose records the log has not deleted.
+    pub(super) fn refusal_to_delete(
+        &self,
+        key: PartitionKey,
+        error: DeleteRecordsError,
+    ) -> DeleteRecordsError {
+        let is_ahead = matches!(error, DeleteRecordsError::OutOfRange { asked, high_watermark } if asked > high_watermark);
+        if is_ahead && self.may_be_replaced(key) { DeleteRecordsError::Moved } else { error }
     }
 
     /// [`Shard::glance`](crate::shard::Shard::glance) for a consumer.
