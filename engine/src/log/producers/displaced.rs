@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use super::entry::BatchMemo;
 use crate::base::Offset;
+use crate::record::HEADER_BYTES;
 
 /// So many are kept that only a cut can ask for. One that goes further back reads the log.
 const WRITTEN_MAX: usize = 128;
@@ -19,6 +20,9 @@ pub(super) struct Pushed {
     /// The last offset of the later batch.
     pub(super) by: Offset,
 }
+
+// Beyond `WRITTEN_MAX` there is one for each batch that waits in the pool for its segment: the pool's size is their limit.
+const _: () = assert!(size_of::<Pushed>() < HEADER_BYTES);
 
 /// Ascending by [`Pushed::by`]. Those of a producer go on without a gap in its entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
