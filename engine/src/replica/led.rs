@@ -348,7 +348,9 @@ impl Led {
         self.followers.iter_mut().find(|follower| follower.node == node)
     }
 
-    fn is_in_sync(&self, node: NodeId) -> bool {
+    /// Whether a replica is among the in-sync ones, as the cluster has committed them.
+    #[must_use]
+    pub fn is_in_sync(&self, node: NodeId) -> bool {
         self.in_sync.contains(&node)
     }
 

@@ -253,7 +253,11 @@ impl<D: Disk> Shard<D> {
                 return Ok(fetched);
             }
         }
-        self.read_copy(key, from, max_bytes).await
+        match self.read_in_memory(Reader::Replica(Offset(i64::MAX)), key, from, (max_bytes, true))? {
+            Ok(fetched) => Ok(fetched),
+            // On the heap: else its 5 KiB are copied for each follower and message, though few ever wait for the disk.
+            Err(_) => Box::pin(self.read_copy(key, from, max_bytes)).await,
+        }
     }
 
     /// A frame leaves for the disk: followers may have what it holds.
@@ -289,10 +293,12 @@ impl<D: Disk> Shard<D> {
 
     /// The partitions of which they may, since the last call. One may come more than once.
     #[must_use]
-    pub fn take_offered(&self) -> Vec<PartitionKey> {
+    pub fn take_offered(&self) -> SmallVec<[PartitionKey; 4]> {
         let mut state = self.inner.state.borrow_mut();
-        let slots = std::mem::take(&mut state.changes.offered);
-        slots.into_iter().filter_map(|slot| Some(state.partition(slot)?.key)).collect()
+        let mut slots = std::mem::take(&mut state.changes.offered);
+        let keys = slots.drain(..).filter_map(|slot| Some(state.partition(slot)?.key)).collect();
+        state.changes.offered = slots;
+        keys
     }
 
     /// Appends a batch of the leader under `epoch`, waiting for room as long as no later one is known. It comes in a copy that begins at

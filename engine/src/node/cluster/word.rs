@@ -171,16 +171,21 @@ const EVENT_BYTES_MIN: usize = 12;
 
 const COPIES: u8 = 4;
 
+/// Room for a word about one partition, without its batches.
+const USUAL_BYTES: usize = 128;
+
 impl Word {
     /// What the bytes of [`Word::Copies`] begin with, for who has its batches elsewhere.
     pub(crate) fn begin_copies() -> Vec<u8> {
-        vec![COPIES]
+        let mut out = Vec::with_capacity(USUAL_BYTES);
+        out.push(COPIES);
+        out
     }
 
     /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(USUAL_BYTES);
         let mut put = |kind: u8, numbers: &[u64]| {
             out.push(kind);
             numbers.iter().for_each(|number| out.extend_from_slice(&number.to_be_bytes()));

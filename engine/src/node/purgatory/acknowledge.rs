@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use smallvec::SmallVec;
+
 use super::produce::{Acks, Lack, Lacks, Released, Taken, Then, Waiting};
 use crate::base::{Instant, Offset, PartitionKey};
 use crate::io::Runtime;
@@ -69,6 +71,7 @@ impl<R: Runtime> Core<R> {
             let wait = self.shard.durable_signal().wait();
             loop {
                 let work = self.begin_work();
+                self.answer_leaders();
                 self.count_frames();
                 self.follow_watermarks();
                 let more = self.settle();
@@ -84,7 +87,7 @@ impl<R: Runtime> Core<R> {
 
     /// Tells those who wait how far each partition is.
     fn follow_watermarks(self: &Rc<Self>) {
-        let (mut purgatory, mut grown) = (self.purgatory.borrow_mut(), Vec::new());
+        let (mut purgatory, mut grown) = (self.purgatory.borrow_mut(), SmallVec::<[_; 4]>::new());
         let has_followers = self.replicas.leads();
         self.shard.take_changes(|key, high_watermark| {
             purgatory.changed(key, high_watermark);

@@ -1,25 +1,17 @@
-//! What becomes of copies that a leader's core sends: they are appended as they are, and answered once they are durable.
+//! What becomes of copies that a leader's core sends: they are appended as they are.
 
 use std::collections::hash_map::Entry;
 use std::rc::Rc;
-use std::time::Duration;
 
 use super::state::{Answer, Inbox, Place, Start};
-use crate::base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use crate::base::{Bug, LeaderEpoch, PartitionKey, planted};
 use crate::io::Runtime;
-use crate::node::cluster::word::Word;
 use crate::node::core::Core;
 use crate::node::purgatory::produce::Lack;
 use crate::partition::Role;
 use crate::record::{BatchHeader, crc_matches};
 use crate::replica::{Copied, Copies, Copy, Manner, Told, What};
-use crate::shard::{CopyError, CutError, DeleteRecords, Purpose, Ticket};
-
-/// For so long an answer waits for a connection to the leader, which has given up on it by then.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
-
-/// How often it looks.
-const AGAIN_AFTER: Duration = Duration::from_millis(10);
+use crate::shard::{CopyError, CutError, Purpose, Ticket};
 
 impl<R: Runtime> Core<R> {
     /// Copies came from a core of another broker: they are taken behind those that came before.
@@ -58,7 +50,7 @@ impl<R: Runtime> Core<R> {
             }
             if aside.is_empty() {
                 // The next ones are taken meanwhile.
-                self.runtime.spawn(self.clone().answer_copies(place, answer));
+                self.answer_copies(place, answer);
             } else {
                 inbox.aside.borrow_mut().push_back((answer, aside));
                 inbox.put_aside.notify();
@@ -83,7 +75,7 @@ impl<R: Runtime> Core<R> {
                     }
                 }
             }
-            self.runtime.spawn(self.clone().answer_copies(place, answer));
+            self.answer_copies(place, answer);
         }
     }
 
@@ -127,11 +119,17 @@ impl<R: Runtime> Core<R> {
         };
         // A segment that is on its way in is not part of the log yet.
         let goes_on = closed.is_some() && self.shard.copied_end(key, epoch) == Some(from);
-        if !goes_on && let Err(error) = self.shard.adopt_copied(key).await {
+        // What is rare waits on the heap: else its 6 KiB are copied for each message.
+        if !goes_on
+            && self.shard.is_copying(key)
+            && let Err(error) = Box::pin(self.shard.adopt_copied(key)).await
+        {
             tracing::warn!(partition = %key, %error, "what has come of a leader's segment was not adopted");
             return REFUSED;
         }
-        if let Err(error) = self.make_fit(copy).await {
+        if matches!(copy.manner, Manner::Cut | Manner::Anew)
+            && let Err(error) = Box::pin(self.make_fit(copy)).await
+        {
             tracing::warn!(partition = %key, from = from.0, %error, "a log was not made to fit its leader's");
             return REFUSED;
         }
@@ -158,9 +156,7 @@ impl<R: Runtime> Core<R> {
                 break;
             };
             let taken = match closed {
-                Some(until) => self
-                    .shard
-                    .copy_closed((key, epoch, from), until, purpose, batch)
+                Some(until) => Box::pin(self.shard.copy_closed((key, epoch, from), until, purpose, batch))
                     .await
                     .map(|end| (None, end)),
                 None => {
@@ -222,52 +218,10 @@ impl<R: Runtime> Core<R> {
         self.catalog().image().partition(key).is_some_and(|state| state.unclean_epoch.is_some())
     }
 
-    /// What the leader has deleted goes here too, as far as it is durable here.
-    fn follow_start(&self, start: &Start) -> Option<DeleteRecords> {
-        let key = start.key;
-        self.shard.raise_high_watermark(key, start.high_watermark);
-        let ends = self.shard.replica_ends(key)?;
-        let before = start.log_start.min(ends.high_watermark);
-        (before > ends.log_start && !planted(Bug::KeepDeleted))
-            .then_some(DeleteRecords { key, before: Some(before) })
-    }
-
     fn step_down(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
         self.shard.set_role(key, Role::Follows, epoch);
         if self.replicas.led.borrow_mut().remove(&key).is_some() {
             self.give_up_on(key, Lack::Leader);
-        }
-    }
-
-    async fn answer_copies(self: Rc<Self>, place: Place, answer: Answer) {
-        let Answer { mut copied, last, starts } = answer;
-        let is_early = planted(Bug::CountUnflushed);
-        if let Some(ticket) = last.filter(|_| !is_early) {
-            self.shard.until_certain(ticket).await;
-        }
-        let deleted: Vec<_> = starts.iter().filter_map(|start| self.follow_start(start)).collect();
-        // Before anything is told: the leader takes an answer for the word that nobody reads there any more.
-        let outcomes = self.shard.delete_records(&deleted).await;
-        for (wanted, _) in deleted.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_err()) {
-            copied
-                .told
-                .iter_mut()
-                .filter(|told| told.key == wanted.key)
-                .for_each(|told| told.what = What::Refused);
-        }
-        for told in copied.told.iter_mut().filter(|_| !is_early) {
-            // Where other copies became durable meanwhile, those are not told of yet: the leader may have another log there.
-            let durable = self.shard.replica_ends(told.key).map_or(Offset::ZERO, |ends| ends.durable);
-            if let What::Taken(end) = &mut told.what {
-                *end = durable.min(*end);
-            }
-        }
-        let bytes = Word::Copied(copied).encode();
-        let give_up = self.monotonic().after(TOLD_WITHIN);
-        while self.peers.send_to(place, bytes.clone()).is_err() && self.monotonic() < give_up {
-            // Where the metadata did not name that broker yet when its copies came, nobody has dialled it.
-            self.connect(place);
-            self.runtime.sleep(AGAIN_AFTER).await;
         }
     }
 }

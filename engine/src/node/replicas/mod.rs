@@ -6,6 +6,7 @@
 //! | `role` | what this broker is to each of its partitions, and who is in sync with what it leads |
 //! | `stream` | what leaves for one core of another broker |
 //! | `follow` | what becomes of copies that come |
+//! | `answer` | when their leader is told of that |
 //! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
@@ -15,6 +16,7 @@
 //! A leader gives what is on its way to its own disk. So each record is flushed on all disks at the same time before an `acks=all` is
 //! answered. Followers may have what their leader loses; `shard/replicate` says why that harms nobody.
 
+mod answer;
 pub(crate) mod counts;
 pub(crate) mod delete;
 mod doubt;

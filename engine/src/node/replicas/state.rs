@@ -42,6 +42,8 @@ pub struct Replicas {
     pub(super) lent: Lent,
     packed: Cell<Packed>,
     pub(super) inboxes: RefCell<BTreeMap<Place, Rc<Inbox>>>,
+    /// Answers that wait for a commit, by its ticket.
+    pub(super) answers: RefCell<VecDeque<(Place, Answer)>>,
     /// Up to where readers see those partitions that lack some of it here.
     behind: RefCell<FxHashMap<PartitionKey, Offset>>,
     /// The start found damage in a journal: any partition here may lack records that it had.

@@ -11,7 +11,7 @@ use crate::io::{Disk, Runtime, Slice};
 use crate::node::cluster::word::Word;
 use crate::node::core::Core;
 use crate::peer::{Message, PART_BYTES_MAX, Protocols, Unsent};
-use crate::replica::{COPY_BYTES_MAX, Copied, Copy, Manner, Need, Packing};
+use crate::replica::{COPY_BYTES_MAX, Copied, Copy, Led, Manner, Need, Packing};
 use crate::shard::FetchError;
 
 /// How often somebody who waits looks whether the connection is another one.
@@ -71,6 +71,12 @@ impl<R: Runtime> Core<R> {
                 self.within(LOOK_EVERY, changed).await;
                 continue;
             }
+            if stream.near.is_empty() && !stream.may_catch_up() {
+                let is_idle = stream.under_way.borrow().is_empty();
+                has_served_near = true;
+                self.within(if is_idle { IDLE_LOOK_EVERY } else { LOOK_EVERY }, changed).await;
+                continue;
+            }
             let number = stream.last.get() + 1;
             // All that somebody waits for, and only then a message of what it has to catch up with. They share none: the follower
             // answers a message as a whole.
@@ -78,12 +84,7 @@ impl<R: Runtime> Core<R> {
             let line = if catches_up { &stream.far } else { &stream.near };
             let copies = self.next_copies(place, &stream, line, number).await;
             has_served_near = !catches_up && stream.near.is_empty();
-            if copies.is_empty() && (stream.may_catch_up() || !stream.near.is_empty()) {
-                continue;
-            }
             if copies.is_empty() {
-                let is_idle = stream.under_way.borrow().is_empty();
-                self.within(if is_idle { IDLE_LOOK_EVERY } else { LOOK_EVERY }, changed).await;
                 continue;
             }
             stream.last.set(number);
@@ -146,13 +147,13 @@ impl<R: Runtime> Core<R> {
             && room >= largest
             && let Some(key) = line.take()
         {
-            let need =
-                self.replicas.led.borrow().get(&key).and_then(|led| Some((led.epoch(), led.next(place.0)?)));
-            let Some((epoch, need)) = need else { continue };
+            let wanted = |led: &Led| Some((led.epoch(), led.next(place.0)?, led.is_in_sync(place.0)));
+            let wanted = self.replicas.led.borrow().get(&key).and_then(wanted);
+            let Some((epoch, need, is_in_sync)) = wanted else { continue };
             let closed =
                 (takes_closed && need.batches).then(|| self.shard.closed_end(key, need.from)).flatten();
             // Whoever tends followers adds it again.
-            if need.batches && self.is_throttled(place.0, key)
+            if need.batches && !is_in_sync && self.is_throttled(place.0, key)
                 || !stream.has_turn(key, closed.is_some(), self.monotonic())
             {
                 continue;
@@ -161,7 +162,9 @@ impl<R: Runtime> Core<R> {
             let Some(copy) = self.copy(place, (key, epoch), need, room).await else { continue };
             let bytes = copies.push(&copy);
             largest = largest.max(bytes);
-            self.note_given(place.0, key, bytes);
+            if !is_in_sync {
+                self.note_given(place.0, key, bytes);
+            }
             if let Some(led) = self.replicas.led.borrow().get(&key).filter(|led| led.next(place.0).is_some())
             {
                 stream.add(key, led.is_near(place.0));
@@ -182,7 +185,9 @@ impl<R: Runtime> Core<R> {
         let mut manner = need.manner;
         if need.batches {
             let closed = match manner {
-                Manner::Closed(end) => Some(self.shard.read_copy_of(key, need.from..end, room).await),
+                Manner::Closed(end) => {
+                    Some(Box::pin(self.shard.read_copy_of(key, need.from..end, room)).await)
+                }
                 _ => None,
             };
             // Compaction may have left nothing at the end of a segment.
@@ -247,6 +252,9 @@ impl<R: Runtime> Core<R> {
             }
             self.spread(told.key);
         }
-        stream.changed.notify();
+        // There is room again for what waits.
+        if !stream.near.is_empty() || stream.may_catch_up() {
+            stream.changed.notify();
+        }
     }
 }

@@ -140,6 +140,25 @@ impl<D: Disk> Shard<D> {
         }
     }
 
+    /// As [`Shard::read_as`] if it need not wait; else what the reader may ask of the disk.
+    pub(crate) fn read_in_memory(
+        &self,
+        reader: Reader,
+        key: PartitionKey,
+        from: Offset,
+        limits: (usize, bool),
+    ) -> Result<Result<Fetched<D::Chunk>, Bounds>, FetchError> {
+        let mut slices = SmallVec::new();
+        let hot =
+            self.inner.state.borrow_mut().read_hot(reader, key, from, limits, |slice| slices.push(slice))?;
+        Ok(match hot {
+            Hot::Served { bounds, next, bytes, full } => {
+                Ok(Fetched { bounds, next, slices, bytes, full, aborted: Vec::new() })
+            }
+            Hot::Cold(bounds) => Err(bounds),
+        })
+    }
+
     /// As [`Shard::read`], up to where this reader may.
     pub(crate) async fn read_as(
         &self,
@@ -148,18 +167,11 @@ impl<D: Disk> Shard<D> {
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
     ) -> Result<Fetched<D::Chunk>, FetchError> {
-        let mut slices = SmallVec::new();
         let mut next = from;
         loop {
-            let hot = {
-                let (mut state, limits) = (self.inner.state.borrow_mut(), (max_bytes, at_least_one));
-                state.read_hot(reader, key, next, limits, |slice| slices.push(slice))?
-            };
-            let bounds = match hot {
-                Hot::Served { bounds, next, bytes, full } => {
-                    return Ok(Fetched { bounds, next, slices, bytes, full, aborted: Vec::new() });
-                }
-                Hot::Cold(bounds) => bounds,
+            let bounds = match self.read_in_memory(reader, key, next, (max_bytes, at_least_one))? {
+                Ok(fetched) => return Ok(fetched),
+                Err(bounds) => bounds,
             };
             let budget = Budget { max_bytes, at_least_one, below: reader.end(&bounds) };
             let revision = self.hosted(key)?.revision;
