@@ -9,7 +9,7 @@ use engine::config::TopicSettings;
 use engine::io::DiskOp;
 use engine::partition::HostedPartition;
 use engine::shard::{AppendError, DeleteRecords, Offline, RecoveryReport, Shard, ShardSettings, Ticket};
-use sim::{SimDisk, World, recover};
+use sim::{Harm, SimDisk, World, recover};
 
 use crate::storage::{self, batch, fills, journals, key, on_core};
 
@@ -297,4 +297,58 @@ fn a_frame_stays_void_where_the_disk_forgot_the_header_that_says_so() {
         assert!(report.partitions_damaged.is_empty(), "seed {seed}: {report:?}");
     }
     assert!(moved > 10, "a frame went to another file {moved} times");
+}
+
+/// A start numbers its frames above all that were begun, and said so in one checkpoint. The next start could not read
+/// that one, and took the journal file that had been begun since for the word that the frames between had been flushed:
+/// it fenced partitions that had lost nothing.
+#[test]
+fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
+    // The numbers are known from a frame that lies behind the end, or only from a checkpoint that was taken meanwhile.
+    for by_checkpoint in [false, true] {
+        let mut void = 0;
+        for (seed, slot) in (0..SEEDS).flat_map(|seed| [(seed, 0), (seed, 1)]) {
+            let case = format!("seed {seed}, by checkpoint: {by_checkpoint}, without checkpoint {slot}");
+            let world = World::new(seed);
+            world.run(|w| async move {
+                let (shard, _) = open(&w).await;
+                // Into the second journal file: the next start uses the first one again, and leaves this one.
+                for _ in 0..20 {
+                    let ticket = put(&w, &shard, DURABLE, 1).await;
+                    shard.until_durable(ticket).await.expect("online");
+                }
+                assert_eq!(shard.checkpoint_both().await, Ok(true));
+                w.sleep(Duration::from_secs(1)).await;
+                let hangs = w.counters().ops + 1;
+                w.faults(|f| f.stall_at = [hangs].into());
+                put(&w, &shard, DURABLE, 2).await;
+                if by_checkpoint {
+                    assert_eq!(shard.checkpoint_both().await, Ok(true));
+                } else {
+                    put(&w, &shard, DURABLE, 3).await;
+                    w.sleep(Duration::from_secs(1)).await;
+                }
+            });
+            world.crash();
+            let (acknowledged, torn) = world.run(|w| async move {
+                let (shard, report) = open(&w).await;
+                let last = put(&w, &shard, DURABLE, 4).await;
+                shard.until_durable(last).await.expect("online");
+                (fills(&shard, key(DURABLE)).await, report.torn)
+            });
+            if acknowledged.contains(&2) || torn == by_checkpoint {
+                continue;
+            }
+            void += 1;
+            world.crash();
+            assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, Harm::Unreadable), "{case}");
+            let (left, report) = world.run(|w| async move {
+                let (shard, report) = open(&w).await;
+                (fills(&shard, key(DURABLE)).await, report)
+            });
+            assert_eq!((report.frames_damaged, report.partitions_damaged), (0, vec![]), "{case}");
+            assert_eq!(left, acknowledged, "{case}");
+        }
+        assert!(void > 20, "by checkpoint: {by_checkpoint}: frames were void {void} times");
+    }
 }

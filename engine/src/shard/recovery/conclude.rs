@@ -108,9 +108,10 @@ impl<D: Disk> Recovery<D> {
         let moved = !leaving.is_empty();
         self.checkpoint_all(&leaving).await?;
         // Nor may the older one, where the newer is lost, count on the files that compaction replaced, on a journal
-        // that is kept aside, or on a frame whose extents are not there: the next journal file will vouch for it. Nor may
-        // a state be found again that is newer than what its partition goes on from now on another core.
-        let torn = self.report.extents_torn > 0;
+        // that is kept aside, or on a frame that is void or whose extents are not there: the next journal file will vouch
+        // for every number below its first. Nor may a state be found again that is newer than what its partition goes on
+        // from now on another core.
+        let torn = self.sequence_reached < self.sequence_max || self.report.extents_torn > 0;
         if moved || torn || self.has_strays || !self.swaps.is_empty() || skips {
             self.checkpoint_all(&leaving).await?;
         }

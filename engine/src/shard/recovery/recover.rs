@@ -132,12 +132,14 @@ impl<D: Disk> Recovery<D> {
     /// Replays one old core's journal in sequence order.
     async fn replay(&mut self, core: CoreId, mut reader: FrameReader<D>) -> Result<(), RecoveryError> {
         let included = self.old[&core].included;
+        let mut reached = included;
         while let Some(frame) = reader.next().await? {
             match frame {
                 ReadFrame::Frame { sequence, view, bytes, proven } => {
                     if sequence <= included {
                         continue;
                     }
+                    reached = sequence;
                     self.report.frames += 1;
                     let chunks = self.hold(bytes, proven).await?;
                     for entry in view.entries() {
@@ -185,6 +187,7 @@ impl<D: Disk> Recovery<D> {
         self.report.torn |= end.torn;
         self.has_void |= end.has_void;
         self.sequence_max = self.sequence_max.max(end.sequence_max);
+        self.sequence_reached = self.sequence_reached.min(reached);
         self.frames_max = self.frames_max.max(end.frames_max);
         self.incarnation_max = self.incarnation_max.max(end.incarnation_max);
         for file in end.headers_damaged {

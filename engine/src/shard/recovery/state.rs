@@ -31,6 +31,8 @@ pub(super) struct Recovery<D: Disk> {
     /// Partitions that an earlier start moved, and was cut, with cores that they were on before.
     pub(super) leftovers: Vec<(PartitionKey, CoreId)>,
     pub(super) sequence_max: u64,
+    /// The last frame that counts, of the core whose journal ends first.
+    pub(super) sequence_reached: u64,
     /// Frames that fit a journal file at most.
     pub(super) frames_max: u64,
     /// A journal file that failed holds frames that do not count.
@@ -149,6 +151,7 @@ impl<D: Disk> Recovery<D> {
             old_owner,
             leftovers,
             sequence_max,
+            sequence_reached: u64::MAX,
             frames_max: 0,
             has_void: false,
             incarnation_max,
