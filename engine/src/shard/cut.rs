@@ -16,9 +16,9 @@ use super::rest::Unrest;
 use super::state::{Shard, State};
 use crate::base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, FileName};
-use crate::log::index::{AbortedTxn, Entry, FileTail};
+use crate::log::index::{AbortedTxn, Entry, FileTail, NO_TIMESTAMP};
 use crate::log::names::SegmentFile;
-use crate::log::{IndexTail, ProducerTable};
+use crate::log::{DamagedRange, IndexTail, ProducerTable};
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::reads::fetched::FetchError;
@@ -51,6 +51,9 @@ pub enum CutError {
     /// A batch, or damage, reaches over it.
     #[error("no batch begins at offset {0}")]
     NoBoundary(Offset),
+    /// Which transactions were open there is not known until this is read again or put back from a copy.
+    #[error("offsets {} to {} must be read for it, and are fenced: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
+    Fenced(DamagedRange),
     /// It cannot be written now, or the shard stops. If it was under way, a restart tells what became of it.
     #[error("the partition is offline")]
     Offline,
@@ -74,6 +77,7 @@ fn not_found(error: FetchError, to: Offset) -> CutError {
     match error {
         FetchError::Disk(error) => CutError::Disk(error),
         FetchError::UnknownPartition => CutError::UnknownPartition,
+        FetchError::Fenced(range) => CutError::Fenced(range),
         _ => CutError::NoBoundary(to),
     }
 }
@@ -216,8 +220,7 @@ impl<D: Disk> Shard<D> {
         let later = &state.producers;
         let mut producers = later.snapshot_below(to);
         let lacks_ends = later.has_transactions() && to < later.ends_known_from();
-        // Damage may hide the last batch of a producer, whose next one would be refused for ever: better that any may come.
-        let lost = if state.damages.is_empty() { later.lost_below(to) } else { Vec::new() };
+        let lost = later.lost_below(to);
         if !lacks_ends && lost.is_empty() {
             return Ok(producers);
         }
@@ -227,6 +230,7 @@ impl<D: Disk> Shard<D> {
             Ok(read) => read,
             // Nothing is left that a transaction could hold back.
             Err(error) if lacks_ends && to > state.log_start => return Err(not_found(error, to)),
+            // Damage may hide the last batch of a producer, whose next one would be refused for ever: better that any may come.
             Err(error) => {
                 tracing::warn!(partition = %state.key, %error, producers = lost.len(), "a cut forgets producers");
                 return Ok(producers);
@@ -291,9 +295,12 @@ impl<D: Disk> Shard<D> {
         to: Offset,
         index: &mut IndexTail,
     ) -> Result<u64, CutError> {
-        let interval = {
+        // What damage hides may be read again later, and be as young as anything that the segment held.
+        let (interval, youngest) = {
             let state = self.inner.state.borrow();
-            state.by_key(source.key).ok_or(CutError::UnknownPartition)?.settings.index_interval_bytes
+            let partition = state.by_key(source.key).ok_or(CutError::UnknownPartition)?;
+            let segment = partition.written.find(source.base);
+            (partition.settings.index_interval_bytes, segment.map_or(NO_TIMESTAMP, |s| s.max.timestamp))
         };
         let near = if index.end() == 0 { source.base } else { to.plus(-1) };
         let walk = self.walk_from(source, near).await;
@@ -301,6 +308,7 @@ impl<D: Disk> Shard<D> {
         let behind = self.find_batch(source, &mut walk, |found| {
             let is_behind = found.header.base_offset() >= to;
             if !is_behind {
+                index.on_unread(found.position as u32, youngest);
                 index.on_batch(&found.header, found.position as u32, interval);
                 last = Some((found.position + found.bytes as u64, found.header.next_offset()));
             }
@@ -315,10 +323,12 @@ impl<D: Disk> Shard<D> {
             return Err(CutError::NoBoundary(to));
         }
         // The walk passes over damage, and this begins at `to`.
-        if let Some(range) = damaged.filter(|range| range.segment == source.base) {
-            return Ok(range.position.into());
-        }
-        Ok(behind.map_or(source.end, |found| found.position))
+        let end = match damaged.filter(|range| range.segment == source.base) {
+            Some(range) => range.position.into(),
+            None => behind.map_or(source.end, |found| found.position),
+        };
+        index.on_unread(end as u32, youngest);
+        Ok(end)
     }
 
     /// The indexes of a segment with the entries of batches that end below `to`.

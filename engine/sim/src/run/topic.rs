@@ -342,7 +342,7 @@ impl Topic {
             // It may be cut in memory alone.
             Err(CutError::Offline | CutError::Disk(_)) => Ok(false),
             // A client deleted more meanwhile, or the place lies in damage.
-            Err(error @ (CutError::OutOfRange { .. } | CutError::NoBoundary(_))) => {
+            Err(error @ (CutError::OutOfRange { .. } | CutError::NoBoundary(_) | CutError::Fenced(_))) => {
                 let log_start = shard.bounds(key).map_or(0, |bounds| bounds.log_start.0);
                 if log_start <= to && !self.is_damaged(world) && !world.has_errors() {
                     return Err(told(error.to_string()));

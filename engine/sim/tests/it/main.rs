@@ -19,6 +19,7 @@ mod deletion;
 mod extent;
 mod found;
 mod found_cores;
+mod found_hidden;
 mod found_older;
 mod found_rough;
 mod frames_in_flight;

@@ -83,6 +83,11 @@ impl IndexPace {
         })
     }
 
+    /// The largest timestamp may be this one. Its offset stays: no batch with it lies before that.
+    pub(super) fn raise(&mut self, timestamp: i64) {
+        self.max.timestamp = self.max.timestamp.max(timestamp);
+    }
+
     /// The time entry that a roll or a clean stop adds, if the largest timestamp rose since the
     /// last one.
     pub fn time_due(&mut self) -> Option<TimestampOffset> {

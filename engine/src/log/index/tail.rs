@@ -316,6 +316,14 @@ impl IndexTail {
         true
     }
 
+    /// The next batch begins at `position`, or the segment ends there. If batches before it could not be counted, they are
+    /// taken to reach `timestamp` ms: a search by time that looks in vain goes on, one that does not look misses records.
+    pub fn on_unread(&mut self, position: u32, timestamp: i64) {
+        if position > self.end {
+            self.pace.raise(timestamp);
+        }
+    }
+
     /// Adds a transaction that was aborted by the batch that was counted last.
     pub fn on_aborted(&mut self, transaction: AbortedTxn) {
         if self.aborted.last().is_none_or(|last| last.last < transaction.last) {

@@ -28,6 +28,10 @@ const ENTRIES_TRIED: usize = 8;
 /// A range that the disk could not read is tried again after this long, ms.
 const UNREADABLE_AGAIN_MS: i64 = 10_000;
 
+fn is_asked_again(range: &DamagedRange, now_ms: i64) -> bool {
+    !range.cause.is_lasting() && now_ms - range.found_at.0 >= UNREADABLE_AGAIN_MS
+}
+
 /// One entry of a core's list of damage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DamagedPart {
@@ -120,13 +124,23 @@ impl<D: Disk> Shard<D> {
         let slot = state.slot(key).ok_or(FetchError::UnknownPartition)?;
         let damages = &mut state.partition(slot).ok_or(FetchError::UnknownPartition)?.damages;
         if let Some(range) = damages.holding(from).copied() {
-            let again = !range.cause.is_lasting() && now - range.found_at.0 >= UNREADABLE_AGAIN_MS;
-            if !again {
+            if !is_asked_again(&range, now) {
                 return Err(FetchError::Fenced(range));
             }
             damages.remove(from);
         }
         Ok(Fence { before: damages.before(from).copied(), after: damages.after(from).copied() })
+    }
+
+    /// Takes the ranges of a segment off the list that the disk is to be asked for again: for who needs all of it.
+    pub(crate) fn ask_again(&self, key: PartitionKey, segment: Offset) {
+        let now = self.inner.now.get().wall.0;
+        let mut state = self.inner.state.borrow_mut();
+        let Some(partition) = state.slot(key).and_then(|slot| state.partition(slot)) else { return };
+        let is_due = |range: &&DamagedRange| range.segment == segment && is_asked_again(range, now);
+        while let Some(first) = partition.damages.as_slice().iter().find(is_due).map(|range| range.first) {
+            partition.damages.remove(first);
+        }
     }
 
     /// Looks for what a reader of `bytes` from `from` on ran into, and lists it. False if all of that holds
@@ -162,9 +176,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Lists the damage that a walk over a segment, which began at `sound`, met at `position`. Gives where
-    /// the next batch begins behind it, and the offset due there. The walk may have gone astray: the damage may
-    /// lie before the position.
+    /// Lists the damage that a walk over a segment, which began at `sound`, met at `position`. Gives the range
+    /// behind which it goes on. The walk may have gone astray: the damage may lie before the position.
     ///
     /// # Errors
     /// As [`Shard::examine`]; [`FetchError::Damaged`] if a closer look finds none up to there.
@@ -173,7 +186,7 @@ impl<D: Disk> Shard<D> {
         source: &SegmentSource<D>,
         sound: (u64, Offset),
         position: u64,
-    ) -> Result<(u64, Offset), FetchError> {
+    ) -> Result<DamagedRange, FetchError> {
         let (mut at, mut next) = sound;
         loop {
             let look = self.look(source, at, next, |reached, _| reached > position).await?;
@@ -192,7 +205,7 @@ impl<D: Disk> Shard<D> {
             };
             (at, next) = (u64::from(range.end_position), range.end);
             if at > position || flaw >= position {
-                return Ok((at, next));
+                return Ok(range);
             }
         }
     }

@@ -9,9 +9,9 @@ use super::range::ReadRange;
 use super::source::SegmentSource;
 use crate::base::Offset;
 use crate::io::Disk;
-use crate::log::Cause;
 use crate::log::intact::{self, Expectation};
 use crate::log::scan::{Damaged, Found, Step, Walk};
+use crate::log::{Cause, DamagedRange};
 use crate::record::BatchHeader;
 use crate::shard::damage::examine::EXAMINED_MAX;
 use crate::shard::state::Shard;
@@ -28,15 +28,25 @@ pub(crate) struct HeaderWalk {
     at: (u64, Offset),
     /// Times that it met damage which was not listed.
     met: usize,
+    /// The first damage that it went over.
+    passed: Option<DamagedRange>,
 }
 
 impl HeaderWalk {
     fn from(sound: (u64, Offset)) -> HeaderWalk {
-        HeaderWalk { sound, at: sound, met: 0 }
+        HeaderWalk { sound, at: sound, met: 0, passed: None }
     }
 
-    fn go_on_at(&mut self, sound: (u64, Offset)) {
+    fn go_on_behind(&mut self, damage: DamagedRange) {
+        let sound = (u64::from(damage.end_position), damage.end);
+        // Several ranges may be passed in one step.
+        self.passed.get_or_insert(DamagedRange { first: damage.first.min(self.at.1), ..damage });
         (self.sound, self.at) = (sound, sound);
+    }
+
+    /// The first damage that it went over, if that hides a batch below `end`.
+    pub(crate) fn passed_below(&self, end: Offset) -> Option<DamagedRange> {
+        self.passed.filter(|damage| damage.first < end)
     }
 
     /// Passes the batch that was found last.
@@ -72,7 +82,7 @@ impl<D: Disk> Shard<D> {
         while walk.at.0 < source.end {
             let position = walk.at.0;
             if let Some(range) = self.listed(source, position) {
-                walk.go_on_at((u64::from(range.end_position), range.end));
+                walk.go_on_behind(range);
                 continue;
             }
             // What is listed may be unreadable.
@@ -138,8 +148,8 @@ impl<D: Disk> Shard<D> {
         if walk.met > EXAMINED_MAX {
             return Err(Damaged { position: walk.at.0 }.into());
         }
-        let behind = self.past_damage(source, walk.sound, walk.at.0).await?;
-        walk.go_on_at(behind);
+        let damage = self.past_damage(source, walk.sound, walk.at.0).await?;
+        walk.go_on_behind(damage);
         Ok(())
     }
 

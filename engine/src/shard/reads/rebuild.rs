@@ -22,7 +22,7 @@ impl<D: Disk> Shard<D> {
     /// The producers as of `to`, with all ends of transactions from the segment at `base` on that lie below it.
     ///
     /// # Errors
-    /// See [`FetchError`].
+    /// See [`FetchError`]. [`FetchError::Fenced`] where damage hides batches: one of them may begin or end a transaction.
     pub(crate) async fn producers_at(
         &self,
         key: PartitionKey,
@@ -73,6 +73,7 @@ impl<D: Disk> Shard<D> {
         producers: &mut ProducerTable,
     ) -> Result<(), FetchError> {
         let source = self.source(key, base).await?;
+        self.ask_again(key, base);
         let mut walk = self.walk_from(&source, base).await?;
         while let Some(found) =
             self.find_batch(&source, &mut walk, |found| found.header.producer_id() >= 0).await?
@@ -92,6 +93,6 @@ impl<D: Disk> Shard<D> {
             producers.settle_batches(to, to);
             walk.pass(&found);
         }
-        Ok(())
+        walk.passed_below(to).map_or(Ok(()), |damage| Err(FetchError::Fenced(damage)))
     }
 }

@@ -1,10 +1,13 @@
 //! Offsets by time, exact to the record (ListOffsets).
 
+use std::cmp::Reverse;
+
 use super::fetched::FetchError;
 use super::header_walk::HeaderWalk;
 use super::source::SegmentSource;
 use crate::base::{Offset, PartitionKey};
 use crate::io::Disk;
+use crate::log::index::TimestampOffset;
 use crate::log::scan::Found;
 use crate::log::times;
 use crate::partition::tail::TailBatch;
@@ -83,32 +86,31 @@ impl<D: Disk> Shard<D> {
         })
     }
 
-    /// The first record with the largest timestamp in the segments.
+    /// The first record with the largest timestamp in the segments. What a segment says of its own is only a bound: that
+    /// record may lie below the log start or in damage, or a cut could not read all that it left.
     async fn written_max(&self, key: PartitionKey, from: Offset) -> Result<Option<TimedOffset>, FetchError> {
-        let candidate = |from| -> Result<_, FetchError> {
-            let partition = self.hosted(key)?;
-            let segment = times::segment_of_max(&partition.written, from);
-            Ok(segment.map(|s| (s.base, s.max, partition.written.end_of(s.base))))
-        };
-        let Some((base, max, end)) = candidate(from)? else { return Ok(None) };
-        let source = self.source(key, base).await?;
-        if max.offset >= from {
-            let walk = self.walk_from(&source, max.offset).await?;
-            let found = self.scan_segment(&source, walk, from, Wanted::Max(max.timestamp)).await?;
-            if found.is_some() {
-                return Ok(found);
+        let rank = |timestamp: i64, offset: Offset| (timestamp, Reverse(offset));
+        let (mut best, mut asked) = (None::<TimedOffset>, Vec::new());
+        loop {
+            let next =
+                times::segment_of_max(&self.hosted(key)?.written, from, &asked).map(|s| (s.base, s.max));
+            let may_win = |(base, max): &(Offset, TimestampOffset)| {
+                best.is_none_or(|best| rank(best.timestamp, best.offset) < rank(max.timestamp, *base))
+            };
+            let Some((base, max)) = next.filter(may_win) else { return Ok(best) };
+            let source = self.source(key, base).await?;
+            if max.offset >= from {
+                let walk = self.walk_from(&source, max.offset).await?;
+                let found = self.scan_segment(&source, walk, from, Wanted::Max(max.timestamp)).await?;
+                // No other that is left says more.
+                if found.is_some() {
+                    return Ok(best.into_iter().chain(found).max_by_key(|f| rank(f.timestamp, f.offset)));
+                }
             }
+            let left = self.largest_left(&source, from.max(base)).await?;
+            best = best.into_iter().chain(left).max_by_key(|f| rank(f.timestamp, f.offset));
+            asked.push(base);
         }
-        // The log starts within this segment, behind its largest timestamp: what is left of it is walked
-        // once, and the segments behind it are whole.
-        let rest = self.largest_left(&source, from).await?;
-        let Some((base, max, _)) = candidate(end)? else { return Ok(rest) };
-        if rest.is_some_and(|rest| rest.timestamp >= max.timestamp) {
-            return Ok(rest);
-        }
-        let source = self.source(key, base).await?;
-        let walk = self.walk_from(&source, max.offset).await?;
-        self.scan_segment(&source, walk, end, Wanted::Max(max.timestamp)).await
     }
 
     /// The first record with the largest timestamp of those that are in no segment yet.
