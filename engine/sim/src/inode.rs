@@ -323,6 +323,12 @@ impl Inode {
         memory[range].to_vec()
     }
 
+    /// What a reader is given while the machine has its power.
+    pub(crate) fn as_seen(&self) -> Vec<u8> {
+        let (memory, range) = self.seen.read(0..self.seen.len);
+        memory[range].to_vec()
+    }
+
     /// Its pages on the platter that hold anything.
     pub(crate) fn pages_held(&self) -> Vec<usize> {
         self.platter.pages_held()

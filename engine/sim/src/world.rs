@@ -254,6 +254,12 @@ impl World {
         files.into_iter().map(|(name, inode)| (name, inode.borrow().on_platter())).collect()
     }
 
+    /// What a reader is given of a file: also what is not on the platter yet.
+    pub(crate) fn as_seen(&self, name: &FileName) -> Vec<u8> {
+        let file = self.inner.storage.borrow().file(name).ok().flatten();
+        file.map_or_else(Vec::new, |inode| inode.borrow().as_seen())
+    }
+
     /// A page of a file is damaged on the platter. False if there is nothing to damage.
     pub fn harm(&self, name: &str, page: usize, harm: Harm) -> bool {
         let mut random = self.random(Random::split);

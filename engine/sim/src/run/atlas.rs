@@ -12,6 +12,7 @@
 //! every other power cut.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use engine::base::PartitionKey;
 use engine::io::{BLOCK, FileName};
@@ -139,26 +140,18 @@ fn journal_page(world: &World, random: &mut Random) -> Option<Place> {
         let Some(header) = FileHeader::read(bytes) else { continue };
         mark = mark.max(header.first_sequence().saturating_sub(1));
         headers.push(header);
-        let mut at = FILE_HEADER_BYTES as usize;
         unread.push(place(0));
-        while at < bytes.len() {
-            let claimed = FrameHeader::peek(&bytes[at..]).filter(|h| h.incarnation() == header.incarnation());
-            let view =
-                claimed.and_then(|h| FrameView::verify(&bytes[at..], h.incarnation(), h.sequence()).ok());
-            let Some(view) = view else {
-                if bytes[at..at + BLOCK].iter().any(|b| *b != 0) {
-                    unread.push(place(at / BLOCK));
-                }
-                at += BLOCK;
-                continue;
-            };
+        // After a kill a start reads frames of which the platter has only a part.
+        let seen = world.as_seen(&FileName::new(file));
+        let read: BTreeSet<usize> = frames(bytes).chain(frames(&seen)).flat_map(|(pages, _)| pages).collect();
+        let held = bytes.chunks(BLOCK).enumerate().skip(1).filter(|(_, page)| page.iter().any(|b| *b != 0));
+        unread.extend(held.map(|(page, _)| page).filter(|page| !read.contains(page)).map(place));
+        for (pages, view) in frames(bytes) {
             mark = mark.max(view.header.flush_mark());
             let keys: BTreeSet<PartitionKey> = view.entries().map(|entry| entry.place.key).collect();
-            let end = at + view.header.disk_bytes();
-            for page in at / BLOCK..end / BLOCK {
-                framed.push((view.header.sequence(), Place { keys: keys.clone(), ..place(page) }));
-            }
-            at = end;
+            framed.extend(
+                pages.map(|page| (view.header.sequence(), Place { keys: keys.clone(), ..place(page) })),
+            );
         }
     }
     let promised = |sequence| sequence <= mark && !headers.iter().any(|h| h.was_unflushed(sequence));
@@ -169,4 +162,22 @@ fn journal_page(world: &World, random: &mut Random) -> Option<Place> {
     }
     let chosen = random.index(framed.len());
     Some(framed.swap_remove(chosen).1)
+}
+
+/// The frames of a journal file's present use that verify, with their pages.
+fn frames(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, FrameView<'_>)> {
+    let incarnation = FileHeader::read(bytes).map(|header| header.incarnation());
+    let mut at = FILE_HEADER_BYTES as usize;
+    std::iter::from_fn(move || {
+        while at < bytes.len() {
+            let (begin, rest) = (at, &bytes[at..]);
+            let claimed = FrameHeader::peek(rest).filter(|h| Some(h.incarnation()) == incarnation);
+            let view = claimed.and_then(|h| FrameView::verify(rest, h.incarnation(), h.sequence()).ok());
+            at += view.map_or(BLOCK, |view| view.header.disk_bytes());
+            if let Some(view) = view {
+                return Some((begin / BLOCK..at / BLOCK, view));
+            }
+        }
+        None
+    })
 }
