@@ -33,7 +33,7 @@ enum Cold<C> {
 enum Hints {
     /// As ever.
     Asked,
-    /// Once more: what was met without them is sound from there on.
+    /// Once more, from where a closer look began and found all sound.
     Again,
     /// It begins at the segment's start, as where there is no index.
     None,
@@ -256,8 +256,8 @@ impl<D: Disk> Shard<D> {
                     if !self.examine(key, from, budget.max_bytes.max(LOCATE_BYTES)).await? {
                         // The disk has it right, so a page in memory may not.
                         self.inner.state.borrow_mut().reading.pages.forget(key);
-                        // Whoever began at the segment's start, for the index could not be read, ran into damage
-                        // that lies before what the index leads to: that is asked once more.
+                        // Whoever began at the segment's start, for the index could not be read or its entry is
+                        // damaged, ran into damage that lies before what a sound entry leads to.
                         if std::mem::replace(&mut hints, Hints::Again) == Hints::Again {
                             return Err(error);
                         }
@@ -313,6 +313,10 @@ impl<D: Disk> Shard<D> {
         let mut hint = match cursor {
             Some(_) => least,
             None if no_hint => least,
+            None if hints == Hints::Again => {
+                let (position, first) = self.sound_start(&source, from).await?;
+                if position > least.0 { (position, Due::From(first)) } else { least }
+            }
             None => {
                 let entry = self.indexed_entry(&source, from).await?;
                 let named = entry.map(|e| (u64::from(e.position), Due::To(e.offset(source.base))));
