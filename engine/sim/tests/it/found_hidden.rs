@@ -1,13 +1,14 @@
-//! What is worked out from a segment while a block of it cannot be read, and counts on when it can (`engine/docs/testing.md`).
+//! What is worked out from a file while a block of it cannot be read, and counts on when it can (`engine/docs/testing.md`).
 
 use std::time::Duration;
 
 use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use engine::config::TopicSettings;
-use engine::io::{BLOCK, FileName};
+use engine::io::{BLOCK, DiskOp, FileName};
 use engine::record::{BatchBuilder, Codec};
-use engine::shard::{CutError, FetchError, Marker, Shard};
-use sim::{SimDisk, World};
+use engine::shard::{CutError, FetchError, Marker, RecoveryError, Shard};
+use sim::faults::{CutAt, Side};
+use sim::{Harm, SimDisk, World};
 
 use crate::storage::{self, hosted, journals, key, produce};
 
@@ -15,10 +16,14 @@ use crate::storage::{self, hosted, journals, key, produce};
 const SEGMENT_BATCHES: i64 = 8;
 const VALUE_BYTES: usize = 2 * BLOCK - 100;
 
-async fn open(world: &World) -> Shard<SimDisk> {
+async fn start(world: &World) -> Result<Shard<SimDisk>, RecoveryError> {
     let segment_bytes = (SEGMENT_BATCHES as usize * 2 * BLOCK) as u32;
     let settings = TopicSettings { segment_bytes, index_interval_bytes: 20_000, ..TopicSettings::default() };
-    storage::open(world, 8 << 20, &hosted(1, &settings), journals(1 << 20)).await.0
+    Ok(storage::start(world, 8 << 20, &hosted(1, &settings), journals(1 << 20)).await?.0)
+}
+
+async fn open(world: &World) -> Shard<SimDisk> {
+    start(world).await.expect("recovery")
 }
 
 /// A shard that has nothing of the log in memory.
@@ -151,4 +156,80 @@ fn a_cut_waits_for_the_marker_that_it_cannot_read() {
         assert_eq!(shard.cut(key(0), Offset(7), LeaderEpoch(0)).await, Ok(()));
         assert_eq!(shard.last_stable_offset(key(0)), Some(Offset(7)));
     });
+}
+
+/// The entry for the reader's offset was damaged, so it began at the segment's start, where a block could not be read. A closer
+/// look began at the entry before and found nothing to list: an intact record was refused for ever.
+#[test]
+fn a_reader_whose_index_entry_is_damaged_comes_past_what_cannot_be_read_below() {
+    for seed in 0..40 {
+        let world = World::new(seed);
+        world.run(async |w| {
+            let shard = open(&w).await;
+            for _ in 0..=SEGMENT_BATCHES {
+                produce(&w, &shard, key(0), &batch(1_000, None)).await;
+            }
+            shard.close(w.now()).await.expect("closed");
+        });
+        world.crash();
+        let index = FileName::partition_dir(key(0)).join(format_args!("{:020}.index", 0));
+        assert!(world.harm(index.as_str(), 0, Harm::Bit));
+        make_unreadable(&world, 0, "log", 1);
+        let last = Offset(SEGMENT_BATCHES - 1);
+        let read = world.run(async move |w| open(&w).await.read(key(0), last, 1, true).await.map(|f| f.next));
+        assert_eq!(read, Ok(last.plus(1)), "seed {seed}");
+    }
+}
+
+/// The flush of a cut's frame failed. A start read it all the same, removed the segments behind the cut, and lost its power.
+/// The next one went on with the whole log: the disk had let go of the frame, or the header of another file, which the first
+/// start could not read, called it void.
+#[test]
+fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
+    const END: i64 = 3 * SEGMENT_BATCHES;
+    let mut ends = std::collections::BTreeSet::new();
+    let steps = (1..5).flat_map(|killed| (1..24).map(move |stopped| (killed, stopped)));
+    for ((killed, stopped), unread) in steps.flat_map(|steps| (0..4).map(move |unread| (steps, unread))) {
+        let world = World::new(stopped);
+        let inner = world.clone();
+        world.run_until_cut(async move {
+            let shard = open(&inner).await;
+            for _ in 0..=END {
+                produce(&inner, &shard, key(0), &batch(1_000, None)).await;
+            }
+            // The journal's file takes states from then on.
+            shard.cut(key(0), Offset(END), LeaderEpoch(0)).await.expect("cut");
+            inner.sleep(Duration::from_secs(1)).await;
+            inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
+            let cutting = shard.clone();
+            inner.spawn(async move { drop(cutting.cut(key(0), Offset(2), LeaderEpoch(0)).await) });
+            while shard.stats().journals_failed == 0 {
+                inner.sleep(Duration::from_micros(5)).await;
+            }
+            inner.faults(|f| f.eio_ppm = 0);
+            inner.cut_at(Some(CutAt { step: inner.persist_steps() + killed, side: Side::Before }));
+            inner.sleep(Duration::from_secs(5)).await;
+        });
+        world.kill();
+        let journal = FileName::new(format!("cores/0/journal-{unread:08}"));
+        world.faults(|f| f.bad_blocks.entry(journal).or_default().extend([0]));
+        world.cut_at(Some(CutAt { step: world.persist_steps() + stopped, side: Side::After }));
+        let inner = world.clone();
+        // It is refused where no first frame tells what the header said.
+        world.run_until_cut(async move { drop(start(&inner).await) });
+        world.cut_at(None);
+        world.crash();
+        world.faults(|f| f.bad_blocks.clear());
+        let case = format!("killed at {killed}, stopped at {stopped}, without journal {unread}");
+        ends.insert(world.run(async move |w| {
+            let shard = open(&w).await;
+            let end = shard.bounds(key(0)).expect("hosted").high_watermark.0;
+            for offset in 0..end {
+                let read = shard.read(key(0), Offset(offset), 1, true).await.map(|fetched| fetched.next);
+                assert_eq!(read, Ok(Offset(offset + 1)), "{case}");
+            }
+            end
+        }));
+    }
+    assert_eq!(ends, [2, END].into(), "it is cut in some runs, and whole in the others");
 }

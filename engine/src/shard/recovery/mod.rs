@@ -7,6 +7,7 @@
 //! | `state` | what that has in memory |
 //! | `replay` | the frames of a core in order |
 //! | `replay_file` | one journal file, around what the disk cannot read |
+//! | `make_sure` | what was read of a journal is what later starts read |
 //! | `apply` | what an entry does to its partition |
 //! | `conclude` | the new checkpoints, and what is kept aside |
 //! | `cores_gone` | there are fewer cores than before |
@@ -17,6 +18,7 @@ mod apply;
 mod conclude;
 pub(super) mod cores_gone;
 pub(super) mod error;
+mod make_sure;
 mod places;
 pub(super) mod recover;
 pub(super) mod replay;

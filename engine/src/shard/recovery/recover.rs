@@ -113,9 +113,17 @@ impl<D: Disk> Recovery<D> {
         let mut readers = Vec::new();
         for core in self.old.keys().copied().collect::<Vec<_>>() {
             let included = Included { up_to: self.old[&core].included, older: self.older.contains(&core) };
-            let reader = FrameReader::open(&self.disk, core, included).await?;
+            let mut reader = FrameReader::open(&self.disk, core, included).await?;
             reader.renew_headers().await?;
             let states = reader.states().await?;
+            if !states.is_empty() {
+                reader.renew_states().await?;
+            }
+            for unread in reader.put_unread_aside().await? {
+                self.tell_passed_over(&unread);
+                self.keeps_damaged.insert(core);
+                self.has_void = true;
+            }
             self.restate(core, states);
             readers.push((core, reader));
         }
@@ -193,12 +201,16 @@ impl<D: Disk> Recovery<D> {
         for file in end.headers_damaged {
             tracing::error!(%file, "the header of a journal file is damaged: its first frame stands in for it");
         }
-        for PassedOver { file, why } in end.passed_over {
-            tracing::error!(%file, "the disk cannot read all of a journal file, and nothing is missing: {why}");
-            self.report.passed_over += 1;
-            self.damaged.insert(file);
+        for passed in end.passed_over {
+            self.tell_passed_over(&passed);
+            self.damaged.insert(passed.file);
         }
         Ok(())
+    }
+
+    fn tell_passed_over(&mut self, PassedOver { file, why }: &PassedOver) {
+        tracing::error!(%file, "the disk cannot read all of a journal file, and nothing is missing: {why}");
+        self.report.passed_over += 1;
     }
 
     /// Copies a frame into memory, where its batches wait for the writer: into the pool, once what waits there is

@@ -18,7 +18,6 @@
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
-use zerocopy::IntoBytes;
 
 use super::error::RecoveryError;
 use super::replay_file::{File, Opened, PassedOver, Window, open_journal};
@@ -117,27 +116,27 @@ pub struct ReplayEnd {
     /// Files with something that could not be read and does not count.
     pub(crate) passed_over: Vec<PassedOver>,
     /// The highest flush mark found; whatever else proves that a frame was flushed included.
-    flush_mark: u64,
+    pub(super) flush_mark: u64,
 }
 
 /// Walks the files of a core by incarnation, and the frames of each in order. It writes nothing, flushes what it reads, and
 /// leaves it to others to tell what was wrong.
 pub struct FrameReader<D: Disk> {
-    disk: D,
-    files: VecDeque<File<D>>,
+    pub(super) disk: D,
+    pub(super) files: VecDeque<File<D>>,
     /// Files of earlier uses lie beside these, and were not needed.
-    passed_older: bool,
+    pub(super) passed_older: bool,
     window: Window<D>,
     scratch: Vec<u8>,
     /// Where the next frame is looked for in the first file.
-    position: u64,
+    pub(super) position: u64,
     /// Its number.
     expected: u64,
     /// Whose frames.
-    core: CoreId,
+    pub(super) core: CoreId,
     /// Frames up to there are in a checkpoint.
     included: Included,
-    end: ReplayEnd,
+    pub(super) end: ReplayEnd,
 }
 
 impl<D: Disk> FrameReader<D> {
@@ -231,25 +230,6 @@ impl<D: Disk> FrameReader<D> {
         })
     }
 
-    /// Writes the headers again of files that have older ones beside them: each says which frames of those are void. Where
-    /// its own flush failed, reads may show what the disk has let go of, and a later flush does not bring it back: the
-    /// frames that it voids would return with the next power cut.
-    pub(crate) async fn renew_headers(&self) -> DiskResult<()> {
-        let doubtful = |file: &&File<D>| {
-            let (damaged, passed) = (&self.end.headers_damaged, &self.end.passed_over);
-            !damaged.contains(&file.name) && passed.iter().all(|other| other.file != file.name)
-        };
-        let voids = self.files.iter().skip(usize::from(!self.passed_older));
-        for file in voids.filter(doubtful) {
-            let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_beside(BLOCK));
-            block[..BLOCK].fill(0);
-            block[..file.header.as_bytes().len()].copy_from_slice(file.header.as_bytes());
-            self.disk.write(&file.handle, 0, self.disk.seal(block, BLOCK)).await?;
-            self.disk.flush(&file.handle).await?;
-        }
-        Ok(())
-    }
-
     /// The newest state of each partition that the frames behind the checkpoint hold: entries of that partition under a
     /// lower generation are void, wherever they lie. Reads on from here, and leaves the reader where it is.
     ///
@@ -289,7 +269,7 @@ impl<D: Disk> FrameReader<D> {
     }
 
     /// Another reader that stands where this one does.
-    fn ahead(&self) -> FrameReader<D> {
+    pub(super) fn ahead(&self) -> FrameReader<D> {
         FrameReader {
             disk: self.disk.clone(),
             files: self.files.clone(),

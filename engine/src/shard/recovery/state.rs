@@ -35,12 +35,12 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) sequence_reached: u64,
     /// Frames that fit a journal file at most.
     pub(super) frames_max: u64,
-    /// A journal file that failed holds frames that do not count.
+    /// A journal file that failed holds frames that do not count, or one was kept aside unread.
     pub(super) has_void: bool,
     pub(super) incarnation_max: u64,
     /// Journal files with damage, or that cannot be read in places, which are kept aside.
     pub(super) damaged: BTreeSet<FileName>,
-    /// Cores whose directories hold such files from earlier starts.
+    /// Cores whose directories hold such files already.
     pub(super) keeps_damaged: BTreeSet<CoreId>,
     /// Partitions whose log ended at an extent that was not completely written, or at one of a relaxed
     /// topic's batches that was not flushed.
