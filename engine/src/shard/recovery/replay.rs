@@ -119,7 +119,7 @@ pub struct ReplayEnd {
     pub(super) flush_mark: u64,
 }
 
-/// Walks the files of a core by incarnation, and the frames of each in order. It writes nothing, flushes what it reads, and
+/// Walks the files of a core by incarnation, and the frames of each in order. Only `make_sure` writes; it flushes what it reads, and
 /// leaves it to others to tell what was wrong.
 pub struct FrameReader<D: Disk> {
     pub(super) disk: D,
