@@ -7,6 +7,7 @@
 //! Sequential jobs (commit loop, segment writing, recovery) are `async` over this trait; state
 //! machines are not, and never see it.
 
+mod again;
 mod credit;
 mod network;
 mod presence;
@@ -15,6 +16,7 @@ mod runtime;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
+pub(crate) use again::write_again;
 pub use credit::{Credit, Credits};
 pub use network::{Address, Link, LinkError, Network};
 pub use presence::{FileId, Loss, Seen, loss};

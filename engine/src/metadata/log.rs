@@ -9,7 +9,7 @@ use super::record::MetadataRecord;
 use super::storage::{self, EncodedEntry, Entry, FRAME_BYTES_MAX, StorageError, Verdict};
 use super::voters::ReplicaKey;
 use crate::base::{Site, TopicId, buggify};
-use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, IO_BYTES_MAX, Open};
+use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, IO_BYTES_MAX, Open, write_again};
 
 /// A log file of at least this many bytes is followed by a snapshot and a new file.
 pub const LOG_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -374,16 +374,8 @@ async fn read_log<D: Disk>(
     if len > scan.end {
         disk.truncate(file, scan.end).await?;
     }
-    // The last frame may have been written without its flush, or with one that failed. What that dropped is read from
-    // the cache all the same, and no later flush brings it to the disk: so it is written once more.
-    let mut at = scan.last;
-    while at < scan.end {
-        let len = (scan.end - at).min(IO_BYTES_MAX as u64);
-        let chunk = disk.read(file, at, len as usize).await?;
-        disk.write(file, at, chunk).await?;
-        at += len;
-    }
-    disk.flush(file).await?;
+    // The last frame may have been written without its flush, or with one that failed.
+    write_again(disk, file, scan.last, &bytes[scan.last as usize..scan.end as usize]).await?;
     Ok((scan.entries, scan.end))
 }
 

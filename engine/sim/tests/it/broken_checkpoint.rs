@@ -6,6 +6,7 @@ use engine::base::CoreId;
 use engine::config::TopicSettings;
 use engine::io::{Disk, DiskOp, FileName, Open};
 use engine::shard::{Shard, ShardSettings};
+use sim::faults::{CutAt, Side};
 use sim::{Harm, SimDisk, World};
 
 use crate::storage::{self, batch, hosted, insist, journals, key};
@@ -235,4 +236,54 @@ fn what_a_longer_checkpoint_left_in_its_file_does_not_count() {
         let least = slots.map(|entry| entry.len).min();
         assert!(least.is_some_and(|len| len < 1 << 20), "the one that was written is cut: {least:?}");
     });
+}
+
+/// The flush of a checkpoint failed. The next start read it all the same and only flushed it, wrote over the other one, and
+/// lost its power: neither was left, and no start succeeded any more.
+#[test]
+fn a_checkpoint_whose_flush_failed_is_durable_before_the_other_one_is_written_over() {
+    // A checkpoint of so many has several sectors, and can be torn.
+    const MANY: i32 = 24;
+    const ROUNDS: i32 = 5;
+    let hosted = || hosted(MANY, &TopicSettings::default());
+    // The journal does not reach back to the checkpoint before the last.
+    let journals = || ShardSettings { journal_files: 3, ..journals(32 * KIB as u64) };
+    let open = async move |world: &World| storage::open(world, POOL, &hosted(), journals()).await.0;
+    let recovers = |world: &World| {
+        let inner = world.clone();
+        world.run_until_cut(async move {
+            sim::recover(&inner.disk(POOL), &hosted(), 1, inner.now()).await.is_ok()
+        })
+    };
+    let killed = |seed| {
+        let world = World::new(seed);
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            for fill in 0..ROUNDS * MANY {
+                produce(&w, &shard, fill % MANY, fill as u8, 4 * KIB).await;
+            }
+        });
+        world.kill();
+        world
+    };
+    for (seed, stopped) in (0..160).zip([8, 7].into_iter().cycle()) {
+        // A start ends with the flush of its checkpoint.
+        let (sound, world) = (killed(seed), killed(seed));
+        assert_eq!(recovers(&sound), Some(true));
+        world.faults(|f| f.eio_at = [sound.counters().ops - 1].into());
+        assert_eq!(recovers(&world), Some(false), "seed {seed}");
+        world.kill();
+        world.cut_at(Some(CutAt { step: world.persist_steps() + stopped, side: Side::After }));
+        recovers(&world);
+        world.cut_at(None);
+        world.crash();
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            for index in 0..MANY {
+                let fills = storage::fills(&shard, key(index)).await;
+                let sent: Vec<u8> = (0..ROUNDS).map(|round| (round * MANY + index) as u8).collect();
+                assert_eq!(fills, sent, "seed {seed}");
+            }
+        });
+    }
 }

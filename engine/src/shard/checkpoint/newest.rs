@@ -3,7 +3,7 @@
 use super::format::{CHECKPOINT_BYTES_MAX, Checkpoint, claimed_bytes, file_name, is_newer};
 use super::shown;
 use crate::base::CoreId;
-use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open};
+use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, write_again};
 use crate::shard::recovery::error::RecoveryError;
 
 /// The checkpoint that counts.
@@ -24,7 +24,7 @@ pub(crate) struct Newest {
 /// other, which counts if the journal reaches back to it, and the only one there ever was is torn: then
 /// everything is in the journal still.
 pub(crate) async fn newest<D: Disk>(disk: &D, core: CoreId) -> Result<Newest, RecoveryError> {
-    let mut newest: Option<(Checkpoint, D::File)> = None;
+    let mut newest: Option<(Checkpoint, D::File, Vec<u8>)> = None;
     let mut broken = 0;
     let mut unreadable = None;
     let names = disk.list(&FileName::core_dir(core)).await?;
@@ -45,8 +45,10 @@ pub(crate) async fn newest<D: Disk>(disk: &D, core: CoreId) -> Result<Newest, Re
             Err(error) => return Err(error.into()),
         };
         match Checkpoint::decode(&bytes) {
-            Some(checkpoint) if newest.as_ref().is_none_or(|(n, _)| n.generation < checkpoint.generation) => {
-                newest = Some((checkpoint, file));
+            Some(checkpoint)
+                if newest.as_ref().is_none_or(|(n, ..)| n.generation < checkpoint.generation) =>
+            {
+                newest = Some((checkpoint, file, bytes));
             }
             Some(_) => {}
             None if is_newer(&bytes) => {
@@ -58,16 +60,16 @@ pub(crate) async fn newest<D: Disk>(disk: &D, core: CoreId) -> Result<Newest, Re
             }
         }
     }
-    let Some((newest, file)) = newest else {
+    let Some((newest, file, bytes)) = newest else {
         return match unreadable {
             Some(error) => Err(error.into()),
             None if broken == 2 => Err(RecoveryError::NoCheckpoint(core)),
             None => Ok(Newest::default()),
         };
     };
-    // A broker that was killed may not have flushed what is read here, and the next checkpoint is written
-    // over the other one: if the power went then, neither would be left.
-    disk.flush(&file).await?;
+    // A broker that was killed may not have flushed what is read here, or its flush failed, and the next checkpoint is
+    // written over the other one: if the power went then, neither would be left.
+    write_again(disk, &file, 0, &bytes).await?;
     disk.sync_dir(&FileName::core_dir(core)).await?;
     Ok(Newest { checkpoint: Some(newest), may_be_older: broken > 0, passed_over: unreadable.is_some() })
 }

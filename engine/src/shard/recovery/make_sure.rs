@@ -10,13 +10,12 @@ use zerocopy::IntoBytes;
 use super::error::RecoveryError;
 use super::replay::{FrameReader, ReadFrame, kept_aside};
 use super::replay_file::{File, PassedOver};
-use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
+use crate::io::{Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, write_again};
 use crate::journal::EntryKind;
 
 impl<D: Disk> FrameReader<D> {
     /// Writes the headers again of files that have older ones beside them: each says which frames of those are void. Where
-    /// its own flush failed, reads may show what the disk has let go of, and a later flush does not bring it back: the
-    /// frames that it voids would return with the next power cut.
+    /// its own flush failed, they would return with the next power cut.
     pub(super) async fn renew_headers(&self) -> DiskResult<()> {
         let doubtful = |file: &&File<D>| {
             let (damaged, passed) = (&self.end.headers_damaged, &self.end.passed_over);
@@ -24,11 +23,7 @@ impl<D: Disk> FrameReader<D> {
         };
         let voids = self.files.iter().skip(usize::from(!self.passed_older));
         for file in voids.filter(doubtful) {
-            let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_beside(BLOCK));
-            block[..BLOCK].fill(0);
-            block[..file.header.as_bytes().len()].copy_from_slice(file.header.as_bytes());
-            self.disk.write(&file.handle, 0, self.disk.seal(block, BLOCK)).await?;
-            self.disk.flush(&file.handle).await?;
+            write_again(&self.disk, &file.handle, 0, file.header.as_bytes()).await?;
         }
         Ok(())
     }
