@@ -4,6 +4,7 @@ use crate::shard::checkpoint::state::CheckpointState;
 use crate::shard::health::offline_state::OfflineState;
 use crate::shard::health::state::HealthState;
 use crate::shard::journal::state::JournalState;
+use crate::shard::reads::load::Loads;
 use crate::shard::reads::state::ReadingState;
 use crate::shard::segments::state::SegmentsState;
 use std::cell::{Cell, RefCell};
@@ -94,6 +95,7 @@ pub(crate) struct Inner<D: Disk> {
     pub(super) cleaner: Cell<CleanerSettings>,
     /// Compaction is at work on a partition.
     pub(super) cleaning: Cell<bool>,
+    pub(super) loads: RefCell<Loads>,
     /// Some partition has, or had, a replica on another broker.
     pub(super) has_replicas: Cell<bool>,
 }
@@ -241,6 +243,7 @@ impl<D: Disk> Shard<D> {
                 scrub: ScrubState::new(ScrubLimits::default()),
                 cleaner: Cell::new(CleanerSettings::default()),
                 cleaning: Cell::new(false),
+                loads: RefCell::default(),
             }),
         }
     }

@@ -12,7 +12,7 @@ use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::io::{Disk, DiskOp, FileName};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records, crc_matches, payload};
-use engine::shard::{DeleteRecords, Shard};
+use engine::shard::{DeleteRecords, Load, Shard};
 use sim::joined;
 use sim::{SimDisk, World};
 
@@ -511,5 +511,49 @@ fn a_log_too_quiet_to_fill_a_block_is_compacted_as_far_as_it_is_closed() {
         check_compacted(&inner.disk(MIB), &left, &told).await;
         assert!(left.len() < told.len());
         shard.close(inner.now()).await.expect("closed");
+    });
+}
+
+/// A coordinator had read a commit when one round took it and the next one its tombstone: an offset that had expired was back.
+#[test]
+fn what_was_deleted_does_not_come_back_with_a_load_that_compaction_overtakes() {
+    let topic = TopicSettings { delete_retention_ms: 0, ..settings() };
+    World::new(1).run(async move |w| {
+        let shard = open(&w, &topic).await;
+        let append = async |id: i64, value: Option<&[u8]>| {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.push(w.now().wall.0, Some(&id.to_be_bytes()), value, &[]);
+            storage::produce(&w, &shard, key(0), &builder.finish()).await;
+        };
+        // Each closes a segment, which is a reason for a round.
+        let roll = async |times| {
+            for _ in 0..times {
+                append(1, Some(&[1; SEGMENT_BYTES as usize * 2 / 3])).await;
+                w.sleep(Duration::from_millis(100)).await;
+            }
+        };
+        append(0, Some(b"deleted")).await;
+        roll(100).await;
+        append(0, None).await;
+        roll(2).await;
+        let (mut load, mut is_there, mut reads) = (Load::new(key(0)), Vec::new(), 0);
+        while let Some(bytes) = load.next(&shard).await.expect("readable") {
+            let mut rest = &bytes[..];
+            while let Some(header) = BatchHeader::peek(rest) {
+                let (batch, after) = rest.split_at(header.total_bytes().expect("whole"));
+                let records = payload(batch, MIB).expect("it inflates");
+                let records = Records::of(header, &records).map(|record| record.expect("walked"));
+                is_there.extend(records.filter(|r| r.key == Some(&[0; 8])).map(|r| r.value.is_some()));
+                rest = after;
+            }
+            reads += 1;
+            if reads == 1 {
+                cleaner(&shard, true);
+                roll(50).await;
+            }
+        }
+        assert_eq!(is_there, [true, false], "the record, and its tombstone");
+        drop(load);
+        until_compacted(&w, &shard).await;
     });
 }

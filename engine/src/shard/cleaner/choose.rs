@@ -141,7 +141,7 @@ impl<D: Disk> Shard<D> {
                     continue;
                 }
                 partition.unclean_until = None;
-                partition.cleanable(believed)
+                partition.cleanable(believed).filter(|(key, ..)| !self.inner.loads.borrow().has(*key))
             };
             let Some((key, part, limits)) = found else { continue };
             dirty_max = dirty_max.max(part.dirty_ppm());

@@ -9,7 +9,11 @@
 //! | a range that the disk cannot read | asks [`TRIES`] times, [`AGAIN`] apart, and goes on behind it |
 //! | a disk that hangs, or fails otherwise | the same, and then gives up |
 //! | a log start that rose | goes on from there |
+//!
+//! No round of compaction begins on a log while it is loaded. One round takes a record that the load has read, and the next one the
+//! tombstone or the marker that ends it, before the load is there: what was deleted would be back, and a transaction open for ever.
 
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use super::fetched::FetchError;
@@ -35,13 +39,31 @@ pub struct Load {
     next: Offset,
     end: Option<Offset>,
     tries: u32,
+    /// What [`Loads`] knows it by.
+    life: Rc<()>,
+}
+
+/// The loads that are under way on a core. One ends when it is dropped.
+#[derive(Default)]
+pub(crate) struct Loads(Vec<(PartitionKey, Weak<()>)>);
+
+impl Loads {
+    fn begin(&mut self, load: &Load) {
+        self.0.retain(|(_, life)| life.strong_count() > 0);
+        self.0.push((load.key, Rc::downgrade(&load.life)));
+    }
+
+    /// Whether somebody loads the partition.
+    pub(crate) fn has(&self, key: PartitionKey) -> bool {
+        self.0.iter().any(|(loaded, life)| *loaded == key && life.strong_count() > 0)
+    }
 }
 
 impl Load {
     /// Of this partition.
     #[must_use]
     pub fn new(key: PartitionKey) -> Load {
-        Load { key, next: Offset::ZERO, end: None, tries: 0 }
+        Load { key, next: Offset::ZERO, end: None, tries: 0, life: Rc::new(()) }
     }
 
     /// The next batches that can be read, whole and in order; `None` behind the last. May wait for half a
@@ -52,6 +74,9 @@ impl Load {
     pub async fn next<D: Disk>(&mut self, shard: &Shard<D>) -> Result<Option<Vec<u8>>, FetchError> {
         loop {
             let bounds = shard.bounds(self.key)?;
+            if self.end.is_none() {
+                shard.inner.loads.borrow_mut().begin(self);
+            }
             let end = *self.end.get_or_insert(bounds.high_watermark);
             self.next = self.next.max(bounds.log_start);
             if self.next >= end {
