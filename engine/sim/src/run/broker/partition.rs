@@ -60,6 +60,8 @@ pub(super) struct Partition {
     ahead: RefCell<BTreeMap<i64, i64>>,
     /// What it lies in was damaged, and people were told.
     pub(super) is_given_up: Cell<bool>,
+    /// It was damaged when its deletion was asked for: a read may be refused for what is listed no more when the answer comes.
+    pub(super) left_damaged: Cell<bool>,
 }
 
 /// What a look at the log brings.
@@ -86,6 +88,7 @@ impl Partition {
             sent: RefCell::default(),
             ahead: RefCell::default(),
             is_given_up: Cell::new(false),
+            left_damaged: Cell::new(false),
         }
     }
 
@@ -100,6 +103,7 @@ impl Partition {
         ];
         unknown.contains(&error) && self.presence.get() != Presence::There
             || given_up.contains(&error) && self.is_given_up.get()
+            || error == ErrorCode::CorruptMessage && self.left_damaged.get()
     }
 
     /// The longest batch that anybody sent, bytes.

@@ -235,6 +235,7 @@ impl Topics {
     ) -> Result<bool, String> {
         const VERSION: i16 = 6;
         topic.presence.set(Presence::Doubtful);
+        topic.partitions.borrow().iter().for_each(|one| one.left_damaged.set(clients.is_damaged(one)));
         let asked = delete_topics::Topic { name: Some(&topic.name), ..delete_topics::Topic::default() };
         let request = delete_topics::Request { topics: vec![asked], ..delete_topics::Request::default() };
         let Some(body) = clients.call(connection, VERSION, &request).await else { return Ok(false) };
