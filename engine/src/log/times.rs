@@ -4,6 +4,8 @@
 //! batches (their largest timestamps) to records. Timestamps need not rise: the answer is the first
 //! record by offset, whatever lies behind it.
 
+use std::collections::BTreeSet;
+
 use crate::base::{LeaderEpoch, Offset};
 use crate::log::index::NO_TIMESTAMP;
 use crate::log::segments::{Segment, Segments};
@@ -30,7 +32,11 @@ pub fn segment_for(segments: &Segments, from: Offset, target: i64) -> Option<&Se
 /// The segment with the largest timestamp of all records from `from` (the log start) on; the first such. Those that begin
 /// at an offset of `but` do not count.
 #[must_use]
-pub fn segment_of_max<'a>(segments: &'a Segments, from: Offset, but: &[Offset]) -> Option<&'a Segment> {
+pub fn segment_of_max<'a>(
+    segments: &'a Segments,
+    from: Offset,
+    but: &BTreeSet<Offset>,
+) -> Option<&'a Segment> {
     let held =
         segments.iter().filter(|s| s.bytes > 0 && s.max.timestamp >= 0 && segments.end_of(s.base) > from);
     let held = held.filter(|s| !but.contains(&s.base));
@@ -150,7 +156,8 @@ mod tests {
 
     #[test]
     fn the_largest_timestamp_is_in_the_first_segment_that_has_it() {
-        let base = |log: &Segments, from| segment_of_max(log, Offset(from), &[]).map(|s| s.base.0);
+        let base =
+            |log: &Segments, from| segment_of_max(log, Offset(from), &BTreeSet::new()).map(|s| s.base.0);
         assert_eq!(base(&log(&[50, 70, 20, 70]), 0), Some(10));
         assert_eq!(base(&log(&[50, 70, 20, 70]), 20), Some(30));
         assert_eq!(base(&log(&[-1, -1]), 0), None);

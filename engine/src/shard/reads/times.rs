@@ -1,6 +1,7 @@
 //! Offsets by time, exact to the record (ListOffsets).
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::fetched::FetchError;
 use super::header_walk::HeaderWalk;
@@ -90,7 +91,7 @@ impl<D: Disk> Shard<D> {
     /// record may lie below the log start or in damage, or a cut could not read all that it left.
     async fn written_max(&self, key: PartitionKey, from: Offset) -> Result<Option<TimedOffset>, FetchError> {
         let rank = |timestamp: i64, offset: Offset| (timestamp, Reverse(offset));
-        let (mut best, mut asked) = (None::<TimedOffset>, Vec::new());
+        let (mut best, mut asked) = (None::<TimedOffset>, BTreeSet::new());
         loop {
             let next =
                 times::segment_of_max(&self.hosted(key)?.written, from, &asked).map(|s| (s.base, s.max));
@@ -109,7 +110,7 @@ impl<D: Disk> Shard<D> {
             }
             let left = self.largest_left(&source, from.max(base)).await?;
             best = best.into_iter().chain(left).max_by_key(|f| rank(f.timestamp, f.offset));
-            asked.push(base);
+            asked.insert(base);
         }
     }
 
