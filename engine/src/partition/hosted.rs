@@ -443,7 +443,7 @@ impl<D: Disk> Partition<D> {
     pub(crate) fn leave_segment(&mut self, next: Offset) {
         let index = &self.segment.index;
         if !planted(Bug::ForgetAborted) {
-            self.aborted.close(index.base(), index.aborted.entries());
+            self.aborted.close(index.base(), index.aborted.whole());
         }
         self.segment = SegmentWriter::new(next);
     }

@@ -418,6 +418,6 @@ fn takes_copies<D: Disk>(partition: &Partition<D>, epoch: LeaderEpoch) -> bool {
 /// The segment whose indexes a state has is closed, and an empty one behind it is active.
 fn leave_segment(state: &mut PartitionState) {
     state.generation += 1;
-    state.aborted.close(state.index.base(), state.index.aborted.entries());
+    state.aborted.close(state.index.base(), state.index.aborted.whole());
     (state.index, state.open, state.sealed) = (IndexTail::new(state.segments.end()), Vec::new(), true);
 }

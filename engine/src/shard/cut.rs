@@ -339,9 +339,9 @@ impl<D: Disk> Shard<D> {
             (index.base() == source.base).then(|| index.clone())
         };
         let offsets = held.as_ref().map(|index| index.offsets.clone());
-        let offsets = self.entries_below(source, SegmentFile::Index, offsets, to).await?;
+        let offsets = self.entries_below(source, SegmentFile::Index, (offsets, ()), to).await?;
         let times = held.as_ref().map(|index| index.times.clone());
-        let times = self.entries_below(source, SegmentFile::TimeIndex, times, to).await?;
+        let times = self.entries_below(source, SegmentFile::TimeIndex, (times, ()), to).await?;
         let aborted = self.aborted_below(source, held.map(|index| index.aborted), to).await?;
         Ok(match (offsets, times) {
             (Some(offsets), Some(times)) => IndexTail::resumed(source.base, offsets, times, aborted),
@@ -356,15 +356,16 @@ impl<D: Disk> Shard<D> {
         held: Option<FileTail<AbortedTxn>>,
         to: Offset,
     ) -> Result<FileTail<AbortedTxn>, CutError> {
-        let has_any = {
+        let closed = {
             let state = self.inner.state.borrow();
             let partition = state.by_key(source.key).ok_or(CutError::UnknownPartition)?;
-            partition.aborted.entries(source.base) > 0 || held.as_ref().is_some_and(|held| !held.is_empty())
+            partition.aborted.of(source.base).map(|index| index.sums.clone())
         };
-        if !has_any {
+        if closed.is_none() && held.as_ref().is_none_or(FileTail::is_empty) {
             return Ok(FileTail::new());
         }
-        if let Some(below) = self.entries_below(source, SegmentFile::TxnIndex, held, to).await? {
+        let known = (held, closed.unwrap_or_default());
+        if let Some(below) = self.entries_below(source, SegmentFile::TxnIndex, known, to).await? {
             return Ok(below);
         }
         let producers = self.producers_at(source.key, source.base, to).await;
@@ -374,12 +375,13 @@ impl<D: Disk> Shard<D> {
         Ok(below)
     }
 
-    /// One of them; `None` if its file cannot be read.
+    /// One of them, from its end that is `held` if the segment is active, or else from a file of which `check` knows. `None` if that
+    /// cannot be read or does not hold.
     async fn entries_below<E: Entry>(
         &self,
         source: &SegmentSource<D>,
         kind: SegmentFile,
-        held: Option<FileTail<E>>,
+        (held, check): (Option<FileTail<E>>, E::Check),
         to: Offset,
     ) -> DiskResult<Option<FileTail<E>>> {
         let read = async |at: u64, bytes: usize| {
@@ -402,10 +404,8 @@ impl<D: Disk> Shard<D> {
                 let len = self.inner.disk.len(&file).await?;
                 let last = FileTail::<E>::last_group(len);
                 let bytes = read(last, (len - last) as usize).await;
-                if (bytes.len() as u64) < len - last {
-                    return Ok(None);
-                }
-                FileTail::of_file(len, &bytes)
+                let Some(tail) = FileTail::of_file(len, &bytes, check) else { return Ok(None) };
+                tail
             }
         };
         while let Err((at, bytes)) = tail.cut(source.base, to) {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use engine::config::TopicSettings;
-use engine::io::{BLOCK, DiskOp, FileName};
+use engine::io::{BLOCK, Disk, DiskOp, FileName, Open};
+use engine::log::index::{AbortedTxn, Entry};
 use engine::record::{BatchBuilder, Codec};
 use engine::shard::{CutError, FetchError, Marker, RecoveryError, Shard};
 use sim::faults::{CutAt, Side};
@@ -232,4 +233,42 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
         }));
     }
     assert_eq!(ends, [2, END].into(), "it is cut in some runs, and whole in the others");
+}
+
+/// Changes the lowest bit of a byte of the first segment's index of aborted transactions.
+async fn flip(world: &World, at: usize) {
+    let (disk, name) = (world.disk(8 << 20), format!("{:020}.txnindex", 0));
+    let file = disk.open(&FileName::partition_dir(key(0)).join(name), Open::Existing).await.expect("there");
+    let read = disk.read(&file, 0, BLOCK).await.expect("read");
+    let mut block = disk.take(BLOCK).expect("room");
+    block[..BLOCK].fill(0);
+    block[..read.len()].copy_from_slice(&read);
+    block[at] ^= 1;
+    disk.write(&file, 0, disk.seal(block, BLOCK)).await.expect("written");
+    disk.truncate(&file, read.len() as u64).await.expect("cut");
+}
+
+/// The index has no checksum of its own: it named another producer, or a later first record, and a cut took that over.
+#[test]
+fn aborted_records_are_not_shown_for_a_wrong_bit_in_their_index() {
+    World::new(1).run(async |w| {
+        let shard = with_an_old_abort(&w).await;
+        let aborted = async || shard.read_committed(key(0), Offset(0), 1, true).await.expect("read").aborted;
+        let sound = aborted().await;
+        assert_eq!(sound.iter().map(|txn| (txn.producer, txn.first.0)).collect::<Vec<_>>(), [(1, 0)]);
+        for at in 0..AbortedTxn::BYTES {
+            flip(&w, at).await;
+            assert_eq!(aborted().await, sound, "byte {at}");
+            flip(&w, at).await;
+        }
+        flip(&w, 9).await;
+        shard.cut(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
+        produce(&w, &shard, key(0), &batch(w.now().wall.0, None)).await;
+        let files = async {
+            drop(reopen(&w, shard.clone()).await);
+            w.files(|name| name.ends_with(".txnindex"))
+        };
+        let entries: Vec<_> = files.await.iter().map(|(_, bytes)| AbortedTxn::read(bytes)).collect();
+        assert_eq!(entries, sound, "what the cut has left");
+    });
 }

@@ -17,6 +17,7 @@ use crate::io::BLOCK;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
+use super::check::GroupSums;
 use super::entry::Entry;
 
 /// A transaction whose records nobody may see who reads committed ones only.
@@ -44,6 +45,7 @@ impl Entry for AbortedTxn {
     const BYTES: usize = 34;
     const GROUP_BYTES: usize = 17 * BLOCK;
     type Key = i64;
+    type Check = GroupSums;
 
     fn read(bytes: &[u8]) -> AbortedTxn {
         let at = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
@@ -73,11 +75,24 @@ impl Entry for AbortedTxn {
 
 const _: () = assert!(AbortedTxn::GROUP_BYTES.is_multiple_of(AbortedTxn::BYTES));
 
-/// Which closed segments have a `.txnindex`, and how many entries that has: one that is missing or shorter would show what was aborted.
+/// What a `.txnindex` is held against: one that is missing, shorter or changed would show what was aborted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AbortedIndex {
+    /// How many it has.
+    pub entries: usize,
+    /// Of these.
+    pub sums: GroupSums,
+}
+
+/// Set in the encoded number of entries where their sums follow.
+const HAS_SUMS: u32 = 1 << 31;
+
+/// Which closed segments have a `.txnindex`.
 ///
-/// Checkpoint encoding, big-endian: a count (4), then the base offset (8) and the entries (4) of each, ascending.
+/// Checkpoint encoding, big-endian: a count (4), then the base offset (8) and the entries (4) of each, ascending. Where the highest bit of
+/// the entries is set, their [`GroupSums`] follow, 4 each.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct AbortedIndexes(BTreeMap<Offset, u32>);
+pub struct AbortedIndexes(BTreeMap<Offset, AbortedIndex>);
 
 impl AbortedIndexes {
     /// Whether no closed segment has one.
@@ -86,23 +101,29 @@ impl AbortedIndexes {
         self.0.is_empty()
     }
 
-    /// The segment at `base` was closed with so many.
-    pub fn close(&mut self, base: Offset, entries: usize) {
-        match u32::try_from(entries) {
-            Ok(0) => drop(self.0.remove(&base)),
-            entries => drop(self.0.insert(base, entries.unwrap_or(u32::MAX))),
-        }
-    }
-
-    /// The entries of the segment at `base`.
+    /// Whether its encoding has sums.
     #[must_use]
-    pub fn entries(&self, base: Offset) -> u32 {
-        self.0.get(&base).copied().unwrap_or(0)
+    pub fn has_sums(&self) -> bool {
+        self.0.values().any(|index| index.sums.has_any())
     }
 
-    /// The segments with a base in `from..end` and their entries, ascending.
-    pub fn range(&self, from: Offset, end: Offset) -> impl Iterator<Item = (Offset, u32)> {
-        self.0.range(from..end.max(from)).map(|(base, entries)| (*base, *entries))
+    /// The segment at `base` was closed with this one.
+    pub fn close(&mut self, base: Offset, index: AbortedIndex) {
+        match index.entries {
+            0 => self.0.remove(&base),
+            _ => self.0.insert(base, index),
+        };
+    }
+
+    /// That of the segment at `base`.
+    #[must_use]
+    pub fn of(&self, base: Offset) -> Option<&AbortedIndex> {
+        self.0.get(&base)
+    }
+
+    /// The segments with a base in `from..end` that have one, ascending.
+    pub fn range(&self, from: Offset, end: Offset) -> impl Iterator<Item = (Offset, &AbortedIndex)> {
+        self.0.range(from..end.max(from)).map(|(base, index)| (*base, index))
     }
 
     /// The segments with a base in `from..end` are gone, or have none any more.
@@ -113,9 +134,10 @@ impl AbortedIndexes {
     /// Appends the checkpoint's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend((self.0.len() as u32).to_be_bytes());
-        for (base, entries) in &self.0 {
+        for (base, AbortedIndex { entries, sums }) in &self.0 {
             out.extend(base.0.to_be_bytes());
-            out.extend(entries.to_be_bytes());
+            out.extend((*entries as u32 | if sums.has_any() { HAS_SUMS } else { 0 }).to_be_bytes());
+            sums.encode(out);
         }
     }
 
@@ -129,12 +151,18 @@ impl AbortedIndexes {
         let mut read = BTreeMap::new();
         for _ in 0..from.count(12, WHAT)? {
             let malformed = from.malformed(WHAT);
-            let (base, entries) = (Offset(from.i64(WHAT)?), from.u32(WHAT)?);
+            let (base, word) = (Offset(from.i64(WHAT)?), from.u32(WHAT)?);
+            let entries = (word & !HAS_SUMS) as usize;
             let rises = read.last_key_value().is_none_or(|(last, _)| *last < base);
             if base.0 < 0 || entries == 0 || !rises {
                 return Err(malformed);
             }
-            read.insert(base, entries);
+            let sums = if word & HAS_SUMS == 0 {
+                GroupSums::UNKNOWN
+            } else {
+                GroupSums::decode(&mut from, entries)?
+            };
+            read.insert(base, AbortedIndex { entries, sums });
         }
         Ok((AbortedIndexes(read), from.at()))
     }
@@ -143,6 +171,82 @@ impl AbortedIndexes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::IndexTail;
+    use crate::log::index::FileTail;
+
+    /// So many entries, of which nothing is written.
+    fn tail_of(entries: i64) -> FileTail<AbortedTxn> {
+        let mut tail = FileTail::new();
+        for n in 0..entries {
+            tail.push(AbortedTxn {
+                producer: n,
+                first: Offset(2 * n),
+                last: Offset(2 * n + 1),
+                last_stable: Offset(2 * n + 2),
+            });
+        }
+        tail
+    }
+
+    #[test]
+    fn sums_are_the_same_however_the_file_was_written_and_tell_a_wrong_bit_in_any_group() {
+        let unwritten = tail_of(5_000);
+        let (file, whole) = (unwritten.unwritten().1.to_vec(), unwritten.whole());
+        for blocks in [1, 5, 17, 40] {
+            let mut index = IndexTail::begun(Offset::ZERO, unwritten.clone());
+            for end in (0..file.len()).step_by(blocks * BLOCK) {
+                index.aborted.written_to(end as u64);
+                let mut bytes = Vec::new();
+                index.encode(&mut bytes);
+                assert_eq!(IndexTail::decode(&bytes), Ok((index.clone(), bytes.len())));
+                assert_eq!(index.aborted.whole(), whole, "{blocks} blocks at a time");
+            }
+        }
+        // What a cut keeps of the file, if that holds.
+        let cut = |file: &[u8]| {
+            let last = FileTail::<AbortedTxn>::last_group(file.len() as u64) as usize;
+            let mut tail =
+                FileTail::<AbortedTxn>::of_file(file.len() as u64, &file[last..], whole.sums.clone())?;
+            while let Err((at, bytes)) = tail.cut(Offset::ZERO, Offset(200)) {
+                tail.take_back(at, &file[at as usize..][..bytes]).then_some(())?;
+            }
+            Some(tail.whole())
+        };
+        assert_eq!(cut(&file), Some(tail_of(100).whole()));
+        for shorter in [AbortedTxn::GROUP_BYTES, 2 * AbortedTxn::GROUP_BYTES, file.len() - AbortedTxn::BYTES]
+        {
+            assert_eq!(cut(&file[..shorter]), None, "{shorter} bytes");
+        }
+        for at in [9, AbortedTxn::GROUP_BYTES + 9, file.len() - 1] {
+            let mut rotten = file.clone();
+            rotten[at] ^= 1;
+            assert_eq!(cut(&rotten), None, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn indexes_that_were_stored_without_sums_are_believed_and_stay_without() {
+        let stored = [&1u32.to_be_bytes()[..], &40i64.to_be_bytes(), &3u32.to_be_bytes()].concat();
+        let (indexes, _) = AbortedIndexes::decode(&stored).expect("whole");
+        let index = indexes.of(Offset(40)).expect("named");
+        assert!(index.entries == 3 && index.sums.holds(0, b"any"));
+        let mut again = Vec::new();
+        indexes.encode(&mut again);
+        assert_eq!(again, stored);
+
+        // The active one, with a block on the disk: its only sum is the last thing stored.
+        let mut index = IndexTail::begun(Offset::ZERO, tail_of(200));
+        index.aborted.written_to(BLOCK as u64);
+        let mut stored = Vec::new();
+        index.encode(&mut stored);
+        stored.truncate(stored.len() - 4);
+        stored[0] = 2;
+        let (index, used) = IndexTail::decode(&stored).expect("whole");
+        assert_eq!(
+            (used, index.aborted.whole()),
+            (stored.len(), AbortedIndex { entries: 200, sums: GroupSums::UNKNOWN })
+        );
+    }
 
     #[test]
     fn an_entry_is_kafkas() {
@@ -160,15 +264,20 @@ mod tests {
     #[test]
     fn the_segments_that_have_entries_survive() {
         let mut indexes = AbortedIndexes::default();
-        for (base, entries) in [(0, 3), (40, 0), (80, 1), (90, 7)] {
-            indexes.close(Offset(base), entries);
+        for (base, entries) in [(0, 3), (40, 0), (80, 5_000), (90, 7)] {
+            indexes.close(Offset(base), tail_of(entries).whole());
         }
         indexes.forget(Offset(85), Offset(91));
         let mut bytes = Vec::new();
         indexes.encode(&mut bytes);
         assert_eq!(AbortedIndexes::decode(&bytes), Ok((indexes.clone(), bytes.len())));
-        assert_eq!(indexes.range(Offset(0), Offset(80)).collect::<Vec<_>>(), [(Offset(0), 3)]);
-        assert_eq!((indexes.entries(Offset(80)), indexes.entries(Offset(40))), (1, 0));
+        let below: Vec<_> =
+            indexes.range(Offset(0), Offset(80)).map(|(base, index)| (base, index.entries)).collect();
+        assert_eq!(below, [(Offset(0), 3)]);
+        assert_eq!(
+            [80, 40].map(|base| indexes.of(Offset(base)).map(|index| index.entries)),
+            [Some(5_000), None]
+        );
         for cut in 0..bytes.len() {
             assert!(AbortedIndexes::decode(&bytes[..cut]).is_err(), "cut at {cut}");
         }

@@ -1,5 +1,6 @@
 //! The two kinds of entries.
 
+use super::check::Check;
 use crate::base::Offset;
 use crate::io::BLOCK;
 
@@ -11,6 +12,8 @@ pub trait Entry: Copy {
     const GROUP_BYTES: usize;
     /// What a lookup compares.
     type Key: Ord + Copy + std::fmt::Debug;
+    /// What those on the disk are held against.
+    type Check: Check;
 
     /// Reads an entry from exactly [`Entry::BYTES`] bytes. Any bytes are some entry.
     fn read(bytes: &[u8]) -> Self;
@@ -60,6 +63,7 @@ impl Entry for OffsetEntry {
     const BYTES: usize = 8;
     const GROUP_BYTES: usize = BLOCK;
     type Key = u32;
+    type Check = ();
 
     fn read(bytes: &[u8]) -> OffsetEntry {
         let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
@@ -84,6 +88,7 @@ impl Entry for TimeEntry {
     const BYTES: usize = 12;
     const GROUP_BYTES: usize = 3 * BLOCK;
     type Key = i64;
+    type Check = ();
 
     fn read(bytes: &[u8]) -> TimeEntry {
         let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);

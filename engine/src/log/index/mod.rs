@@ -14,12 +14,14 @@
 //! the checkpoint. A block is 341⅓ time entries, so they may straddle two.
 
 mod aborted;
+mod check;
 mod entry;
 mod pace;
 mod search;
 mod tail;
 
-pub use aborted::{AbortedIndexes, AbortedTxn};
+pub use aborted::{AbortedIndex, AbortedIndexes, AbortedTxn};
+pub use check::{Check, GroupSums};
 pub use entry::{Entry, OffsetEntry, TimeEntry};
 pub use pace::{Due, IndexPace, NO_TIMESTAMP, TimestampOffset};
 pub use search::{IndexSearch, SearchStep};

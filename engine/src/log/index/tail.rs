@@ -1,14 +1,13 @@
 //! The young end of a growing index: in memory and in the checkpoint until it fills blocks.
 
-use std::marker::PhantomData;
-
 use crate::base::Offset;
 use crate::io::BLOCK;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 use crate::record::BatchHeader;
 
-use super::aborted::AbortedTxn;
+use super::aborted::{AbortedIndex, AbortedTxn};
+use super::check::{Check, GroupSums};
 use super::entry::{Entry, OffsetEntry, TimeEntry};
 use super::pace::{IndexPace, TimestampOffset};
 use super::search::IndexSearch;
@@ -27,10 +26,11 @@ pub enum Lookup<E: Entry> {
 /// `held` begins at the last whole entry boundary at or before `written`, so that an entry which
 /// straddles the boundary can still be read from memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FileTail<E> {
+pub struct FileTail<E: Entry> {
     written: u32,
     held: Vec<u8>,
-    entry: PhantomData<E>,
+    /// Of the entries before `held`.
+    check: E::Check,
 }
 
 impl<E: Entry> Default for FileTail<E> {
@@ -43,7 +43,7 @@ impl<E: Entry> FileTail<E> {
     /// Without entries.
     #[must_use]
     pub fn new() -> FileTail<E> {
-        FileTail { written: 0, held: Vec::new(), entry: PhantomData }
+        FileTail { written: 0, held: Vec::new(), check: E::Check::default() }
     }
 
     /// Adds an entry, whose key is not below the last one's.
@@ -104,7 +104,7 @@ impl<E: Entry> FileTail<E> {
         );
         let from = Self::held_from(self.written);
         self.written = at as u32;
-        self.held.drain(..Self::held_from(self.written) - from);
+        self.check.add(from, self.held.drain(..Self::held_from(self.written) - from).as_slice());
     }
 
     /// The largest entry whose key is not above `target`, or the search that finds it on disk.
@@ -130,12 +130,16 @@ impl<E: Entry> FileTail<E> {
     }
 
     /// The index of a closed segment, whose file has `len` bytes, as far as its last group of whole blocks: `read`
-    /// is what stands from [`FileTail::last_group`] on.
+    /// is what stands from [`FileTail::last_group`] on. `None` if some of that is missing, or `check` knows it otherwise.
     #[must_use]
-    pub fn of_file(len: u64, read: &[u8]) -> FileTail<E> {
-        let written = Self::last_group(len) as u32;
-        let there = read.len().min(len as usize - written as usize) / E::BYTES * E::BYTES;
-        FileTail { written, held: read[..there].to_vec(), entry: PhantomData }
+    pub fn of_file(len: u64, read: &[u8], mut check: E::Check) -> Option<FileTail<E>> {
+        let written = Self::last_group(len) as usize;
+        let held = read.get(..(len as usize - written) / E::BYTES * E::BYTES)?;
+        check.take_back(written, held).then(|| FileTail {
+            written: written as u32,
+            held: held.to_vec(),
+            check,
+        })
     }
 
     /// Where the last group of whole blocks that is not full begins in an index file of `len` bytes.
@@ -163,10 +167,11 @@ impl<E: Entry> FileTail<E> {
     }
 
     /// Takes bytes that [`FileTail::cut`] asked for back into memory: they count as not written. False if some are
-    /// missing.
+    /// missing, or not as they were written.
     pub fn take_back(&mut self, at: u64, bytes: &[u8]) -> bool {
         let before = Self::held_from(self.written) - at as usize;
-        let Some(bytes) = bytes.get(..before) else { return false };
+        let bytes = bytes.get(..before).filter(|bytes| self.check.take_back(at as usize, bytes));
+        let Some(bytes) = bytes else { return false };
         self.held.splice(..0, bytes.iter().copied());
         self.written = at as u32;
         true
@@ -204,7 +209,29 @@ impl<E: Entry> FileTail<E> {
             && len.is_multiple_of(E::BYTES)
             && held_from + len >= written as usize
             && held_from + len <= i32::MAX as usize;
-        if sound { Ok(FileTail { written, held, entry: PhantomData }) } else { Err(before) }
+        if sound { Ok(FileTail { written, held, check: E::Check::default() }) } else { Err(before) }
+    }
+}
+
+impl FileTail<AbortedTxn> {
+    /// What is on the disk of it now.
+    #[must_use]
+    pub fn on_disk(&self) -> AbortedIndex {
+        AbortedIndex { entries: self.entries_on_disk(), sums: self.check.clone() }
+    }
+
+    /// What is once all is written.
+    #[must_use]
+    pub fn whole(&self) -> AbortedIndex {
+        let mut sums = self.check.clone();
+        sums.add(Self::held_from(self.written), &self.held);
+        AbortedIndex { entries: self.entries(), sums }
+    }
+
+    /// Whether its encoding has sums.
+    #[must_use]
+    pub fn has_sums(&self) -> bool {
+        self.check.has_any()
     }
 }
 
@@ -217,11 +244,12 @@ impl<E: Entry> FileTail<E> {
 ///
 /// | bytes | field |
 /// |---|---|
-/// | 0 | version, 1; 2 with aborted transactions |
+/// | 0 | version, 1; 2 with aborted transactions; 3 with sums of those on the disk |
 /// | 1–8 | base offset |
 /// | 9–12 | position after the last batch counted |
 /// | 13–48 | pace: bytes since the last entry (4), largest timestamp (8) and offset (8), last time entry (8), counts of both (4 + 4) |
-/// | … | offset index, then time index, with version 2 then aborted transactions: bytes on disk (4), length (4), held bytes |
+/// | … | offset index, then time index, from version 2 on then aborted transactions: bytes on disk (4), length (4), held bytes |
+/// | … | with version 3: [`GroupSums`], 4 each |
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IndexTail {
     base: Offset,
@@ -237,6 +265,7 @@ pub struct IndexTail {
 
 const VERSION: u8 = 1;
 const VERSION_WITH_ABORTED: u8 = 2;
+const VERSION_WITH_SUMS: u8 = 3;
 
 impl IndexTail {
     /// The indexes of a segment without batches.
@@ -357,7 +386,11 @@ impl IndexTail {
 
     /// Appends the checkpoint's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(if self.aborted.is_empty() { VERSION } else { VERSION_WITH_ABORTED });
+        out.push(match self.aborted.is_empty() {
+            true => VERSION,
+            false if self.aborted.has_sums() => VERSION_WITH_SUMS,
+            false => VERSION_WITH_ABORTED,
+        });
         out.extend(self.base.0.to_be_bytes());
         out.extend(self.end.to_be_bytes());
         self.pace.encode(out);
@@ -365,6 +398,7 @@ impl IndexTail {
         self.times.encode(out);
         if !self.aborted.is_empty() {
             self.aborted.encode(out);
+            self.aborted.check.encode(out);
         }
     }
 
@@ -376,7 +410,7 @@ impl IndexTail {
         let mut from = Cursor::new(bytes);
         let malformed = from.malformed("index tail version");
         let version = from.u8("index tail version")?;
-        if version != VERSION && version != VERSION_WITH_ABORTED {
+        if !(VERSION..=VERSION_WITH_SUMS).contains(&version) {
             return Err(malformed);
         }
         let base = Offset(from.i64("index tail base")?);
@@ -384,7 +418,13 @@ impl IndexTail {
         let pace = IndexPace::decode(&mut from)?;
         let offsets = FileTail::decode(&mut from)?;
         let times = FileTail::decode(&mut from)?;
-        let aborted = if version == VERSION { FileTail::new() } else { FileTail::decode(&mut from)? };
+        let mut aborted: FileTail<AbortedTxn> =
+            if version == VERSION { FileTail::new() } else { FileTail::decode(&mut from)? };
+        match (version, aborted.entries_on_disk()) {
+            (VERSION_WITH_SUMS, entries) => aborted.check = GroupSums::decode(&mut from, entries)?,
+            (_, 0) => {}
+            _ => aborted.check = GroupSums::UNKNOWN,
+        }
         Ok((IndexTail { base, end, pace, offsets, times, aborted }, from.at()))
     }
 

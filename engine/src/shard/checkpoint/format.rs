@@ -5,7 +5,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0–7 | magic `RLCHKPT1`, or `RLCHKPT2` if a partition has flag 32 or a producers' table that earlier releases do not know |
+//! | 0–7 | magic `RLCHKPT1`, or `RLCHKPT2` if a partition has flag 32 or a producers' table that earlier releases do not know; `RLCHKPT3` if one has sums of a `.txnindex` |
 //! | 8–15 | generation of the checkpoint: the higher of the two files counts |
 //! | 16–17 | core |
 //! | 18–25 | journal sequence included: every frame up to it is in what follows |
@@ -49,6 +49,9 @@ pub(crate) const MAGIC: [u8; 8] = *b"RLCHKPT1";
 
 /// Of a checkpoint with transactions: releases that do not know them refuse it, for they would show what was aborted.
 const MAGIC_WITH_TRANSACTIONS: [u8; 8] = *b"RLCHKPT2";
+
+/// Of one with sums of a `.txnindex`: who does not know them would take it for damaged.
+const MAGIC_WITH_SUMS: [u8; 8] = *b"RLCHKPT3";
 
 /// Bytes of the magic that every version has.
 const VERSION_AT: usize = 7;
@@ -223,20 +226,25 @@ pub(crate) fn file_name(core: CoreId, slot: u64) -> FileName {
 /// Starts a checkpoint in `out`: room for the header, then [`PartitionState`]s.
 pub(crate) fn begin(out: &mut Vec<u8>) {
     out.clear();
+    out.extend(MAGIC);
     out.resize(HEADER_BYTES, 0);
 }
 
 /// Adds a partition.
 pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
-    if partition.has_transactions() {
-        out[..MAGIC.len()].copy_from_slice(&MAGIC_WITH_TRANSACTIONS);
-    }
+    let has_sums = partition.aborted.has_sums() || partition.index.aborted.has_sums();
+    let needed = match partition.has_transactions() {
+        true if has_sums => MAGIC_WITH_SUMS,
+        true => MAGIC_WITH_TRANSACTIONS,
+        false => MAGIC,
+    };
+    out[VERSION_AT] = out[VERSION_AT].max(needed[VERSION_AT]);
     partition.encode(out);
 }
 
 /// Whether a checkpoint begins here that this release knows.
 pub(crate) fn is_known(bytes: &[u8]) -> bool {
-    bytes.starts_with(&MAGIC) || bytes.starts_with(&MAGIC_WITH_TRANSACTIONS)
+    [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_SUMS].iter().any(|magic| bytes.starts_with(magic))
 }
 
 /// Completes the header. False if it is too long for any start to read it: then it must not be written.
@@ -247,9 +255,6 @@ pub(crate) fn seal(out: &mut [u8], head: &CheckpointHead, partitions: u32) -> bo
     }
     let body_bytes = (out.len() - HEADER_BYTES) as u64;
     let (header, body) = out.split_at_mut(HEADER_BYTES);
-    if !is_known(header) {
-        header[..8].copy_from_slice(&MAGIC);
-    }
     header[8..16].copy_from_slice(&head.generation.to_be_bytes());
     header[16..18].copy_from_slice(&head.core.0.to_be_bytes());
     header[18..26].copy_from_slice(&head.included.to_be_bytes());

@@ -6,13 +6,13 @@
 //! | in the active segment | the end of its `.txnindex`, in memory, and what is written of that |
 //! | in a closed segment | its `.txnindex` |
 //!
-//! A reader who is not told shows records that never counted. So a `.txnindex` is no hint, as the other indexes are: its length is known,
-//! its entries are held against the segment, and where it does not hold the segment is read instead ([`Shard::producers_at`]).
+//! A reader who is not told shows records that never counted. So a `.txnindex` is no hint, as the other indexes are: its length and
+//! its sums are known, its entries are held against the segment, and where it does not hold the segment is read instead ([`Shard::producers_at`]).
 
 use super::fetched::FetchError;
 use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName};
-use crate::log::index::{AbortedTxn, Entry};
+use crate::log::index::{AbortedIndex, AbortedTxn, Entry};
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
 use crate::shard::state::Shard;
@@ -21,12 +21,12 @@ use crate::shard::state::Shard;
 const GROUP_ENTRIES: usize = AbortedTxn::GROUP_BYTES / AbortedTxn::BYTES;
 
 /// The part of an index that is on the disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(PartialEq, Eq, Debug)]
 struct OnDisk {
     base: Offset,
     /// The offset behind the segment; `None` while it is active.
     end: Option<Offset>,
-    entries: usize,
+    index: AbortedIndex,
 }
 
 /// Collects what touches `from..end`, from entries that come in the order of their markers.
@@ -108,8 +108,9 @@ impl<D: Disk> Shard<D> {
             return Ok(known);
         }
         let (mut found, mut seen) = (Found::new(from, end), None);
-        while let Some(part) = self.next_on_disk(key, found.next)?.filter(|part| seen != Some(*part)) {
-            if !self.visit_index(key, part, &mut found).await? {
+        while let Some(part) = self.next_on_disk(key, found.next)?.filter(|part| seen.as_ref() != Some(part))
+        {
+            if !self.visit_index(key, &part, &mut found).await? {
                 return Ok(found.transactions);
             }
             found.next = found.next.max(part.end.unwrap_or(found.next));
@@ -130,13 +131,13 @@ impl<D: Disk> Shard<D> {
         let known_from = partition.producers.ends_known_from();
         let first = partition.written.find(next).map_or(next, |segment| segment.base);
         let closed = partition.aborted.range(first, known_from).next();
-        let closed = closed.map(|(base, entries)| {
+        let closed = closed.map(|(base, index)| {
             let end = Some(partition.written.end_of(base));
-            OnDisk { base, end, entries: entries as usize }
+            OnDisk { base, end, index: index.clone() }
         });
         let index = &partition.segment.index;
-        let active = OnDisk { base: index.base(), end: None, entries: index.aborted.entries_on_disk() };
-        let is_wanted = active.entries > 0 && active.base < known_from;
+        let active = OnDisk { base: index.base(), end: None, index: index.aborted.on_disk() };
+        let is_wanted = active.index.entries > 0 && active.base < known_from;
         Ok(closed.or(is_wanted.then_some(active)))
     }
 
@@ -144,7 +145,7 @@ impl<D: Disk> Shard<D> {
     async fn visit_index(
         &self,
         key: PartitionKey,
-        part: OnDisk,
+        part: &OnDisk,
         found: &mut Found,
     ) -> Result<bool, FetchError> {
         let before = (found.transactions.len(), found.next);
@@ -165,7 +166,7 @@ impl<D: Disk> Shard<D> {
     async fn visit_file(
         &self,
         key: PartitionKey,
-        part: OnDisk,
+        part: &OnDisk,
         found: &mut Found,
     ) -> Result<bool, DiskError> {
         let revision = self.inner.state.borrow().by_key(key).map_or(0, |partition| partition.revision);
@@ -177,26 +178,27 @@ impl<D: Disk> Shard<D> {
         let read = async |group: usize, entries: usize| {
             let bytes = (entries * AbortedTxn::BYTES).next_multiple_of(BLOCK);
             let chunk = self.inner.disk.read(&file, (group * AbortedTxn::GROUP_BYTES) as u64, bytes).await?;
-            if chunk.len() < entries * AbortedTxn::BYTES {
-                return Err(unsound());
-            }
-            let entries = chunk.chunks_exact(AbortedTxn::BYTES).take(entries);
-            Ok(entries.map(AbortedTxn::read).collect::<Vec<_>>())
+            chunk.get(..entries * AbortedTxn::BYTES).map(<[u8]>::to_vec).ok_or_else(unsound)
         };
-        // The last group that begins with a marker below `from`, or the first.
-        let groups = part.entries.div_ceil(GROUP_ENTRIES);
+        // The last group that begins with a marker below `from`, or the first. Only the entry that it ends on can lead too far, and that is
+        // checked with its group.
+        let groups = part.index.entries.div_ceil(GROUP_ENTRIES);
         let (mut group, mut behind) = (0, groups);
         while group + 1 < behind {
             let middle = usize::midpoint(group, behind);
-            match read(middle, 1).await?[0].last < found.next {
+            match AbortedTxn::read(&read(middle, 1).await?).last < found.next {
                 true => group = middle,
                 false => behind = middle,
             }
         }
         let mut last = part.base.plus(-1);
         for group in group..groups {
-            let entries = GROUP_ENTRIES.min(part.entries - group * GROUP_ENTRIES);
-            for transaction in read(group, entries).await? {
+            let entries = GROUP_ENTRIES.min(part.index.entries - group * GROUP_ENTRIES);
+            let entries = read(group, entries).await?;
+            if !part.index.sums.holds(group, &entries) {
+                return Err(unsound());
+            }
+            for transaction in entries.chunks_exact(AbortedTxn::BYTES).map(AbortedTxn::read) {
                 let sound = transaction.first < transaction.last && transaction.last > last;
                 if !sound || part.end.is_some_and(|end| transaction.last >= end) {
                     return Err(unsound());
