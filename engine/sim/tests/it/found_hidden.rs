@@ -272,3 +272,25 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_their_index() {
         assert_eq!(entries, sound, "what the cut has left");
     });
 }
+
+/// A walk over a segment took a read that failed once for damage, and a closer look found none. That was told as CORRUPT_MESSAGE,
+/// which ends a consumer.
+#[test]
+fn a_read_that_fails_once_is_not_told_as_damage() {
+    World::new(1).run(async |w| {
+        let mut shard = with_an_old_abort(&w).await;
+        make_unreadable(&w, 0, "txnindex", 0);
+        let mut refused = 0;
+        for failing in 0..32 {
+            shard = reopen(&w, shard).await;
+            let op = w.counters().ops + failing;
+            w.faults(|f| f.eio_at = [op].into());
+            let read =
+                shard.read_committed(key(0), Offset(0), 1, true).await.map(|fetched| fetched.aborted.len());
+            assert!(matches!(read, Ok(1) | Err(FetchError::Disk(_))), "operation {failing}: {read:?}");
+            refused += u32::from(read.is_err());
+            w.faults(|f| f.eio_at.clear());
+        }
+        assert!(refused > 0, "no read met the fault");
+    });
+}

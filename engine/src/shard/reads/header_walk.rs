@@ -8,7 +8,7 @@ use super::fetched::FetchError;
 use super::range::ReadRange;
 use super::source::SegmentSource;
 use crate::base::Offset;
-use crate::io::Disk;
+use crate::io::{Disk, DiskError};
 use crate::log::intact::{self, Expectation};
 use crate::log::scan::{Damaged, Found, Step, Walk};
 use crate::log::{Cause, DamagedRange};
@@ -108,7 +108,7 @@ impl<D: Disk> Shard<D> {
                 }
             };
             if flaw {
-                self.pass_damage(source, walk).await?;
+                self.pass_damage(source, walk, cut).await?;
             }
         }
         Ok(None)
@@ -124,7 +124,7 @@ impl<D: Disk> Shard<D> {
         walk: &mut HeaderWalk,
         found: &Found,
     ) -> Result<Option<Vec<u8>>, FetchError> {
-        let ReadRange { slices, .. } = self.read_some(source, found.position, found.bytes).await?;
+        let ReadRange { slices, cut } = self.read_some(source, found.position, found.bytes).await?;
         let next = found.header.base_offset();
         let holds = {
             let partition = self.hosted(source.key)?;
@@ -138,17 +138,27 @@ impl<D: Disk> Shard<D> {
             ));
         }
         walk.at = (found.position, next);
-        self.pass_damage(source, walk).await?;
+        self.pass_damage(source, walk, cut).await?;
         Ok(None)
     }
 
-    /// Lists what the walk met where it stands, and goes on behind it.
-    async fn pass_damage(&self, source: &SegmentSource<D>, walk: &mut HeaderWalk) -> Result<(), FetchError> {
+    /// Lists what the walk met where it stands, and goes on behind it. `cut` is why its read fell short, if it did.
+    async fn pass_damage(
+        &self,
+        source: &SegmentSource<D>,
+        walk: &mut HeaderWalk,
+        cut: Option<DiskError>,
+    ) -> Result<(), FetchError> {
         walk.met += 1;
-        if walk.met > EXAMINED_MAX {
-            return Err(Damaged { position: walk.at.0 }.into());
-        }
-        let damage = self.past_damage(source, walk.sound, walk.at.0).await?;
+        let damage = match walk.met > EXAMINED_MAX {
+            true => Err(Damaged { position: walk.at.0 }.into()),
+            false => self.past_damage(source, walk.sound, walk.at.0).await,
+        };
+        let damage = match (damage, cut) {
+            // The disk failed once and nothing is wrong. Clients ask again after its error; CORRUPT_MESSAGE ends a consumer.
+            (Err(FetchError::Damaged(_)), Some(error)) => return Err(error.into()),
+            (damage, _) => damage?,
+        };
         walk.go_on_behind(damage);
         Ok(())
     }
