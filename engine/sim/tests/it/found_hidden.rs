@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use engine::config::TopicSettings;
+use engine::config::{Cleanup, TopicSettings};
 use engine::io::{BLOCK, Disk, DiskOp, FileName, Open};
 use engine::log::index::{AbortedTxn, Entry};
 use engine::record::{BatchBuilder, Codec};
@@ -293,4 +293,46 @@ fn a_read_that_fails_once_is_not_told_as_damage() {
         }
         assert!(refused > 0, "no read met the fault");
     });
+}
+
+/// The disk is asked again for a range by who reads in it. A reader in the gap that compaction left before it was refused for ever.
+#[test]
+fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
+    let mut refused = 0;
+    for seed in 0..200 {
+        refused += World::new(seed).run(async move |w| {
+            let settings = TopicSettings {
+                cleanup: Cleanup::Compact,
+                segment_bytes: 8 * BLOCK as u32,
+                min_cleanable_dirty_ppm: 0,
+                index_interval_bytes: 100,
+                ..TopicSettings::default()
+            };
+            let open = async || storage::open(&w, 8 << 20, &hosted(1, &settings), journals(1 << 20)).await.0;
+            let shard = open().await;
+            // Offset 1 goes for the sake of 2; 3 begins another segment.
+            for (id, bytes) in [(0, BLOCK), (1, 10), (1, 4 * BLOCK), (2, 7 * BLOCK)] {
+                let mut builder = BatchBuilder::new(Codec::None);
+                builder.push(w.now().wall.0, Some(&[id]), Some(&vec![7; bytes]), &[]);
+                produce(&w, &shard, key(0), &builder.finish()).await;
+            }
+            w.run_cleaner(&shard);
+            w.run_clock(&shard, Duration::from_millis(100));
+            while shard.stats().compaction_records_dropped == 0 {
+                w.sleep(Duration::from_millis(100)).await;
+            }
+            shard.close(w.now()).await.expect("closed");
+            let shard = open().await;
+            // The range begins behind the gap where the batch that the index names holds once, and then cannot be read.
+            w.faults(|f| (f.eio_ppm, f.eio_ops) = (400_000, vec![DiskOp::Read]));
+            let read = shard.read(key(0), Offset(2), 1, true).await;
+            let was_refused = matches!(read, Err(FetchError::Fenced(range)) if range.first == Offset(2));
+            w.faults(|f| f.eio_ppm = 0);
+            heal(&w, &shard).await;
+            let read = shard.read(key(0), Offset(1), 1, true).await.map(|fetched| fetched.next);
+            assert_eq!(read, Ok(Offset(3)), "seed {seed}");
+            u32::from(was_refused)
+        });
+    }
+    assert!(refused > 0, "no range began behind the gap");
 }

@@ -69,12 +69,9 @@ impl Fence {
         }
     }
 
-    /// For a reader who found nothing left before the range.
-    pub(crate) fn refuse(&self, segment: Offset) -> Result<(), FetchError> {
-        match self.after.filter(|r| r.segment == segment) {
-            Some(range) => Err(FetchError::Fenced(range)),
-            None => Ok(()),
-        }
+    /// Where the range begins, if it lies in this segment.
+    pub(crate) fn begin(&self, segment: Offset) -> Option<Offset> {
+        self.after.filter(|r| r.segment == segment).map(|range| range.first)
     }
 }
 

@@ -346,10 +346,9 @@ impl<D: Disk> Shard<D> {
             };
             known = Some((start, first));
             if start >= source.end {
-                fence.refuse(source.base)?;
-                // Compaction took what was here: it goes on with the next segment.
-                let partition = self.hosted(key)?;
-                return Ok(Cold::Behind(partition.written.end_of(source.base)));
+                // Compaction took what was here: it goes on with the next segment, or with a range that may be asked for again.
+                let end = self.hosted(key)?.written.end_of(source.base);
+                return Ok(Cold::Behind(fence.begin(source.base).unwrap_or(end)));
             }
             let ReadRange { slices, cut } = self.read_some(&source, start, want).await?;
             let walk = Walk::new(&slices, start, source.end, source.base);
