@@ -58,7 +58,7 @@ struct Args {
     #[arg(long, conflicts_with_all = ["rough", "frames", "quorum"])]
     cluster: bool,
     /// Run producers with transactions over one machine's storage
-    #[arg(long, conflicts_with_all = ["rough", "frames", "quorum", "cluster"])]
+    #[arg(long, conflicts_with_all = ["frames", "quorum", "cluster"])]
     transactions: bool,
     /// Stop the load of the seed, and its recovery, before and after every step that changes the disk
     #[arg(long, conflicts_with_all = ["rough", "frames", "quorum", "cluster", "transactions", "keep", "trace"])]
@@ -107,7 +107,8 @@ impl Kind {
             return Box::new(cluster::plan::Plan::of(seed));
         }
         if self.transactions {
-            return Box::new(transactions::Plan::of(seed));
+            let plan = if self.rough { transactions::Plan::rough } else { transactions::Plan::of };
+            return Box::new(plan(seed));
         }
         if self.recycled {
             return Box::new(Plan::recycled(seed));

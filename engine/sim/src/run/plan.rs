@@ -32,7 +32,7 @@ const SYSTEMATIC_ACTS: usize = 24;
 const SETTLED: Duration = Duration::from_millis(60);
 
 /// Every kind of operation that may fail.
-const OPERATIONS: [DiskOp; 12] = [
+pub(super) const OPERATIONS: [DiskOp; 12] = [
     DiskOp::Open,
     DiskOp::Allocate,
     DiskOp::Write,

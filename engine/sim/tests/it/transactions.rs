@@ -281,6 +281,16 @@ fn transactions_survive_what_happens_to_the_machine() {
 }
 
 #[test]
+fn a_rough_disk_may_refuse_readers_and_never_shows_them_what_was_aborted() {
+    let mut refused = 0;
+    for seed in 0..30 {
+        refused +=
+            try_plan(&Plan::rough(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {failure}")).fenced;
+    }
+    assert!(refused > 30, "only {refused} reads were refused");
+}
+
+#[test]
 fn what_is_deleted_while_it_is_read_is_not_shown_as_if_it_was_committed() {
     try_plan(&Plan::of(5219)).unwrap_or_else(|failure| panic!("{failure}"));
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`plan`] | what a seed wants to happen |
 //! | `run` | carries it out |
+//! | [`trouble`] | what a rough disk does meanwhile |
 //! | `model` | what a partition holds, as its clients know it, and what must hold |
 //! | `consumer` | takes the records of aborted transactions out of an answer, as Kafka's consumers do |
 //!
@@ -14,10 +15,13 @@
 //!   never goes back, unless the log is cut;
 //! - who reads committed records is given each of them, and none of a transaction that is open or was aborted;
 //! - each open transaction is known, with its producer's epoch and its first offset.
+//!
+//! On a rough disk a read, a cut or a start may be refused. What is answered must hold all the same, and once the disk is healed all is read.
 
 pub(in crate::run) mod consumer;
 mod model;
 pub mod plan;
 mod run;
+pub mod trouble;
 
 pub use plan::Plan;

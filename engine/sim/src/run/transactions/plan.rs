@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::trouble::Trouble;
 use crate::faults::Side;
 use crate::random::Random;
 use crate::run::keep::Keep;
@@ -31,6 +32,8 @@ pub enum Act {
     Cut { partition: usize, at_ppm: u64 },
     /// Nothing happens for a while.
     Wait { ms: u64 },
+    /// The disk changes.
+    Trouble(Trouble),
     /// The machine stops, at once or at a step that changes its disk, and starts again with its partitions on other cores.
     Crash { end: End, stop: Option<(u64, Side)>, spread: u64 },
 }
@@ -60,6 +63,22 @@ impl Plan {
             let stop = random.coin().then(|| (random.within(1..24), side));
             let after = Duration::from_micros(random.within(0..4_000));
             ops.push(Op { after, act: Act::Crash { end, stop, spread: random.bits() } });
+        }
+        Plan { world_seed, ops }
+    }
+
+    /// The same on a disk that fails, hides blocks for a while, and damages indexes.
+    #[must_use]
+    pub fn rough(seed: u64) -> Plan {
+        let Plan { world_seed, ops: calm } = Plan::of(seed);
+        let mut random = Random::new(!world_seed);
+        let every = random.within(4..24);
+        let mut ops = Vec::new();
+        for op in calm {
+            if random.within(0..every) == 0 {
+                ops.push(Op { after: Duration::ZERO, act: Act::Trouble(Trouble::draw(&mut random)) });
+            }
+            ops.push(op);
         }
         Plan { world_seed, ops }
     }

@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::consumer;
 use super::model::{Given, Model, What};
 use super::plan::{Act, COMPACTED, PARTITIONS, PRODUCERS, Plan};
+use super::trouble::Trouble;
 use crate::disk::SimDisk;
 use crate::faults::CutAt;
 use crate::joined;
@@ -38,6 +39,12 @@ const TRY_AGAIN: Duration = Duration::from_millis(1);
 /// A machine that was told to stop at a step and does not come there stops after this.
 const STOP_WITHIN: Duration = Duration::from_millis(60);
 
+/// A start that the disk fails is tried so often before the disk is healed.
+const STARTS_MAX: u32 = 3;
+
+/// Longer than a reader is kept from a range that could not be read.
+const ASKED_AGAIN: Duration = Duration::from_secs(11);
+
 /// The epoch of the coordinator that writes markers.
 const COORDINATOR_EPOCH: i32 = 3;
 
@@ -51,6 +58,8 @@ struct Run {
     partitions: Vec<Partition>,
     shards: Vec<Shard<SimDisk>>,
     story: Story,
+    /// The disk has had trouble: what it does may be refused.
+    is_troubled: bool,
 }
 
 pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
@@ -94,6 +103,7 @@ impl Run {
             partitions: (0..PARTITIONS).map(partition).collect(),
             shards: Vec::new(),
             story: Story::default(),
+            is_troubled: false,
         }
     }
 
@@ -109,7 +119,13 @@ impl Run {
         }
         self.world.kill();
         self.story.crashes += 1;
-        self.start(1)
+        Trouble::Heal.happen(&self.world);
+        self.start(1)?;
+        if std::mem::take(&mut self.is_troubled) {
+            self.world.pass(ASKED_AGAIN);
+            (0..PARTITIONS).try_for_each(|partition| self.verify(partition))?;
+        }
+        Ok(())
     }
 
     fn shard(&self, partition: usize) -> (Shard<SimDisk>, PartitionKey) {
@@ -131,6 +147,11 @@ impl Run {
             Act::Cut { partition, at_ppm } => self.cut(partition, at_ppm),
             Act::Wait { ms } => {
                 self.world.pass(Duration::from_millis(ms));
+                Ok(())
+            }
+            Act::Trouble(ref trouble) => {
+                self.is_troubled = true;
+                trouble.happen(&self.world);
                 Ok(())
             }
             Act::Crash { end, stop, spread } => {
@@ -267,6 +288,12 @@ impl Run {
             Some(Ok(fetched)) => fetched,
             // Retention was faster.
             Some(Err(FetchError::OutOfRange(now))) if now.log_start.0 > from => return Ok(now.log_start.0),
+            Some(Err(error @ (FetchError::Fenced(_) | FetchError::Disk(_)))) if self.is_troubled => {
+                self.world.note(&[12, from as u64], || format!("{key} refuses {from}: {error}"));
+                self.story.fenced += 1;
+                let behind = if let FetchError::Fenced(range) = error { range.end.0 } else { from };
+                return Ok(behind.max(from + 1));
+            }
             Some(Err(error)) => return Err(format!("a read at {from} failed: {error}")),
             None => return Ok(i64::MAX),
         };
@@ -307,6 +334,12 @@ impl Run {
             Some(Err(CutError::OutOfRange { .. } | CutError::NoBoundary(_))) => {
                 model.borrow_mut().cutting = None
             }
+            Some(Err(CutError::Fenced(_))) if self.is_troubled => model.borrow_mut().cutting = None,
+            // Only a start tells what became of it.
+            Some(Err(CutError::Offline | CutError::Disk(_))) if self.is_troubled => {
+                self.stop(End::Kill, false)?;
+                self.start(at_ppm)?;
+            }
             Some(Err(error)) => return Err(format!("a cut at {to} failed: {error}")),
         }
         Ok(())
@@ -317,6 +350,7 @@ impl Run {
             for shard in self.shards.clone() {
                 let now = self.world.now();
                 match self.world.run_until_cut(async move { shard.close(now).await }) {
+                    Some(Err(_)) if self.is_troubled => break,
                     Some(closed) => closed.map_err(|error| format!("close: {error}"))?,
                     None => break,
                 }
@@ -343,6 +377,25 @@ impl Run {
         for partition in &mut self.partitions {
             partition.hosted.core = CoreId(random.index(usize::from(cores)) as u16);
         }
+        let mut refused = 0;
+        self.shards = loop {
+            match self.boot(cores) {
+                Ok(shards) => break shards,
+                Err(error) if !self.is_troubled || refused == STARTS_MAX => return Err(error),
+                Err(_) => refused += 1,
+            }
+            self.story.starts_failed += 1;
+            self.world.kill();
+            if refused == STARTS_MAX {
+                Trouble::Heal.happen(&self.world);
+            }
+        };
+        self.world.read_clock(true);
+        self.shards.iter().for_each(|shard| self.world.run_jobs(shard, BEAT, true));
+        (0..PARTITIONS).try_for_each(|partition| self.verify(partition))
+    }
+
+    fn boot(&self, cores: u16) -> Result<Vec<Shard<SimDisk>>, String> {
         let hosted: Vec<HostedPartition> = self.partitions.iter().map(|p| p.hosted.clone()).collect();
         let journal_bytes = 256 * 1024;
         let settings = ShardSettings {
@@ -355,7 +408,7 @@ impl Run {
         };
         self.world.begin_life(true);
         let world = self.world.clone();
-        self.shards = self.world.run_until(async move {
+        self.world.run_until(async move {
             let disks: Vec<SimDisk> = (0..cores).map(|_| world.disk(POOL_BYTES)).collect();
             let recovered =
                 recover_each(&disks, &hosted, world.now()).await.map_err(|e| format!("recovery: {e}"))?;
@@ -364,11 +417,8 @@ impl Run {
                 shards
                     .push(core.open(settings.clone(), world.now()).await.map_err(|e| format!("open: {e}"))?);
             }
-            Ok::<_, String>(shards)
-        })?;
-        self.world.read_clock(true);
-        self.shards.iter().for_each(|shard| self.world.run_jobs(shard, BEAT, true));
-        (0..PARTITIONS).try_for_each(|partition| self.verify(partition))
+            Ok(shards)
+        })
     }
 
     fn verify(&mut self, partition: usize) -> Result<(), String> {

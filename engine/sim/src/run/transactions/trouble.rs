@@ -1,0 +1,79 @@
+//! What a rough disk does to a machine with transactions. None of it loses a record: all that is refused meanwhile must be there in the end.
+
+use engine::io::{BLOCK, DiskOp, FileName};
+
+use crate::inode::Harm;
+use crate::random::Random;
+use crate::run::plan::OPERATIONS;
+use crate::world::World;
+
+/// Files that say nothing but what the segments do.
+const BESIDE: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
+
+/// One change of the disk.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the fields are what their names say")]
+pub enum Trouble {
+    /// Operations fail, so often in a million.
+    Errors { ppm: u32, only: Option<DiskOp> },
+    /// So many blocks of partitions' files cannot be read.
+    Hide { blocks: usize, draw: u64 },
+    /// A block of a file beside a segment is damaged for good.
+    Rot { harm: Harm, draw: u64 },
+    /// Every operation succeeds, and what was hidden can be read.
+    Heal,
+}
+
+impl Trouble {
+    pub(super) fn draw(random: &mut Random) -> Trouble {
+        match random.within(0..10) {
+            0 => Trouble::Errors { ppm: random.within(0..300_000) as u32, only: Some(DiskOp::Read) },
+            1 => {
+                let only = random.coin().then(|| OPERATIONS[random.index(OPERATIONS.len())]);
+                Trouble::Errors { ppm: random.within(0..100_000) as u32, only }
+            }
+            2..5 => Trouble::Hide { blocks: random.within(1..6) as usize, draw: random.bits() },
+            5..7 => Trouble::Rot { harm: Harm::ALL[random.index(Harm::ALL.len())], draw: random.bits() },
+            _ => Trouble::Heal,
+        }
+    }
+
+    pub(super) fn happen(&self, world: &World) {
+        match *self {
+            Trouble::Errors { ppm, only } => {
+                world.faults(|f| (f.eio_ppm, f.eio_ops) = (ppm, only.into_iter().collect()));
+            }
+            Trouble::Hide { blocks, draw } => {
+                let random = &mut Random::new(draw);
+                let is_read = |name: &str| name.ends_with(".log") || is_beside(name);
+                for (file, block) in (0..blocks).filter_map(|_| any_block(world, random, is_read)) {
+                    world.note(&[8], || format!("block {block} of {file} is hidden"));
+                    world.faults(|f| {
+                        f.bad_blocks.entry(FileName::new(file)).or_default().extend([block as u64])
+                    });
+                }
+            }
+            Trouble::Rot { harm, draw } => {
+                let Some((file, block)) = any_block(world, &mut Random::new(draw), is_beside) else { return };
+                if world.harm(&file, block, harm) {
+                    world.note(&[8], || format!("block {block} of {file} is damaged"));
+                }
+            }
+            Trouble::Heal => world.faults(|f| {
+                f.eio_ppm = 0;
+                f.bad_blocks.clear();
+            }),
+        }
+    }
+}
+
+fn is_beside(name: &str) -> bool {
+    BESIDE.iter().any(|end| name.ends_with(end))
+}
+
+fn any_block(world: &World, random: &mut Random, pick: impl Fn(&str) -> bool) -> Option<(String, usize)> {
+    let mut files = world.files(pick);
+    files.retain(|(_, bytes)| !bytes.is_empty());
+    let (file, bytes) = (!files.is_empty()).then(|| files.swap_remove(random.index(files.len())))?;
+    Some((file, random.index(bytes.len().div_ceil(BLOCK))))
+}
