@@ -13,12 +13,11 @@
 use std::collections::BTreeMap;
 
 use crate::base::Offset;
-use crate::io::BLOCK;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-use super::check::GroupSums;
 use super::entry::Entry;
+use super::sums::{GROUP_BYTES, GROUP_ENTRIES, GroupSums};
 
 /// A transaction whose records nobody may see who reads committed ones only.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,7 +42,7 @@ impl AbortedTxn {
 
 impl Entry for AbortedTxn {
     const BYTES: usize = 34;
-    const GROUP_BYTES: usize = 17 * BLOCK;
+    const GROUP_BYTES: usize = GROUP_BYTES;
     type Key = i64;
     type Check = GroupSums;
 
@@ -73,7 +72,7 @@ impl Entry for AbortedTxn {
     }
 }
 
-const _: () = assert!(AbortedTxn::GROUP_BYTES.is_multiple_of(AbortedTxn::BYTES));
+const _: () = assert!(GROUP_BYTES == GROUP_ENTRIES * AbortedTxn::BYTES);
 
 /// What a `.txnindex` is held against: one that is missing, shorter or changed would show what was aborted.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -171,6 +170,7 @@ impl AbortedIndexes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::io::BLOCK;
     use crate::log::IndexTail;
     use crate::log::index::FileTail;
 

@@ -1,6 +1,7 @@
 //! The two kinds of entries.
 
-use super::check::Check;
+use std::fmt::Debug;
+
 use crate::base::Offset;
 use crate::io::BLOCK;
 
@@ -11,7 +12,7 @@ pub trait Entry: Copy {
     /// The smallest run of whole blocks that holds whole entries: a multiple of both sizes.
     const GROUP_BYTES: usize;
     /// What a lookup compares.
-    type Key: Ord + Copy + std::fmt::Debug;
+    type Key: Ord + Copy + Debug;
     /// What those on the disk are held against.
     type Check: Check;
 
@@ -23,6 +24,23 @@ pub trait Entry: Copy {
     fn key(self) -> Self::Key;
     /// The last offset of the batch that it names, in a segment that begins at `base`: rises as the key does.
     fn last_offset(self, base: Offset) -> Offset;
+}
+
+/// Knows the entries of an index that are on the disk, without having them.
+pub trait Check: Clone + Default + Eq + Debug {
+    /// These whole entries follow the others, from byte `at` of the file on.
+    fn add(&mut self, at: usize, entries: &[u8]);
+    /// Forgets the entries from `at` on, where a group begins. False, and nothing is forgotten, if these are not all of them.
+    fn take_back(&mut self, at: usize, entries: &[u8]) -> bool;
+}
+
+/// Of an index that only gives hints: where they lead is checked.
+impl Check for () {
+    fn add(&mut self, _at: usize, _entries: &[u8]) {}
+
+    fn take_back(&mut self, _at: usize, _entries: &[u8]) -> bool {
+        true
+    }
 }
 
 /// An entry of the offset index.

@@ -14,15 +14,15 @@
 //! the checkpoint. A block is 341⅓ time entries, so they may straddle two.
 
 mod aborted;
-mod check;
 mod entry;
 mod pace;
 mod search;
+mod sums;
 mod tail;
 
 pub use aborted::{AbortedIndex, AbortedIndexes, AbortedTxn};
-pub use check::{Check, GroupSums};
-pub use entry::{Entry, OffsetEntry, TimeEntry};
+pub use entry::{Check, Entry, OffsetEntry, TimeEntry};
 pub use pace::{Due, IndexPace, NO_TIMESTAMP, TimestampOffset};
 pub use search::{IndexSearch, SearchStep};
+pub use sums::{GROUP_ENTRIES, GroupSums};
 pub use tail::{FileTail, IndexTail, Lookup};

@@ -7,10 +7,10 @@ use crate::log::cursor::Cursor;
 use crate::record::BatchHeader;
 
 use super::aborted::{AbortedIndex, AbortedTxn};
-use super::check::{Check, GroupSums};
-use super::entry::{Entry, OffsetEntry, TimeEntry};
+use super::entry::{Check, Entry, OffsetEntry, TimeEntry};
 use super::pace::{IndexPace, TimestampOffset};
 use super::search::IndexSearch;
+use super::sums::GroupSums;
 
 /// Where to look an entry up.
 #[derive(Clone, Debug)]

@@ -12,13 +12,10 @@
 use super::fetched::FetchError;
 use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName};
-use crate::log::index::{AbortedIndex, AbortedTxn, Entry};
+use crate::log::index::{AbortedIndex, AbortedTxn, Entry, GROUP_ENTRIES};
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
 use crate::shard::state::Shard;
-
-/// Entries of a group of whole blocks.
-const GROUP_ENTRIES: usize = AbortedTxn::GROUP_BYTES / AbortedTxn::BYTES;
 
 /// The part of an index that is on the disk.
 #[derive(PartialEq, Eq, Debug)]

@@ -13,7 +13,7 @@
 //! No round of compaction begins on a log while it is loaded. One round takes a record that the load has read, and the next one the
 //! tombstone or the marker that ends it, before the load is there: what was deleted would be back, and a transaction open for ever.
 
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::fetched::FetchError;
@@ -39,24 +39,8 @@ pub struct Load {
     next: Offset,
     end: Option<Offset>,
     tries: u32,
-    /// What [`Loads`] knows it by.
+    /// The shard knows by this that it is under way.
     life: Rc<()>,
-}
-
-/// The loads that are under way on a core. One ends when it is dropped.
-#[derive(Default)]
-pub(crate) struct Loads(Vec<(PartitionKey, Weak<()>)>);
-
-impl Loads {
-    fn begin(&mut self, load: &Load) {
-        self.0.retain(|(_, life)| life.strong_count() > 0);
-        self.0.push((load.key, Rc::downgrade(&load.life)));
-    }
-
-    /// Whether somebody loads the partition.
-    pub(crate) fn has(&self, key: PartitionKey) -> bool {
-        self.0.iter().any(|(loaded, life)| *loaded == key && life.strong_count() > 0)
-    }
 }
 
 impl Load {
@@ -75,7 +59,7 @@ impl Load {
         loop {
             let bounds = shard.bounds(self.key)?;
             if self.end.is_none() {
-                shard.inner.loads.borrow_mut().begin(self);
+                shard.inner.loads.borrow_mut().begin(self.key, &self.life);
             }
             let end = *self.end.get_or_insert(bounds.high_watermark);
             self.next = self.next.max(bounds.log_start);

@@ -1,30 +1,15 @@
-//! What tells whether the written part of an index is as it was written.
+//! What tells whether the written part of a `.txnindex` is as it was written.
 
-use std::fmt::Debug;
-
-use super::aborted::AbortedTxn;
-use super::entry::Entry;
+use super::entry::Check;
+use crate::io::BLOCK;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-/// Knows the entries of an index that are on the disk, without having them.
-pub trait Check: Clone + Default + Eq + Debug {
-    /// These whole entries follow the others, from byte `at` of the file on.
-    fn add(&mut self, at: usize, entries: &[u8]);
-    /// Forgets the entries from `at` on, where a group begins. False, and nothing is forgotten, if these are not all of them.
-    fn take_back(&mut self, at: usize, entries: &[u8]) -> bool;
-}
+/// The smallest run of whole blocks that holds whole entries …
+pub(super) const GROUP_BYTES: usize = 17 * BLOCK;
 
-/// Of an index that only gives hints: where they lead is checked.
-impl Check for () {
-    fn add(&mut self, _at: usize, _entries: &[u8]) {}
-
-    fn take_back(&mut self, _at: usize, _entries: &[u8]) -> bool {
-        true
-    }
-}
-
-const GROUP_BYTES: usize = AbortedTxn::GROUP_BYTES;
+/// … and how many.
+pub const GROUP_ENTRIES: usize = 2_048;
 
 /// The CRC-32C of each group of entries of a `.txnindex`; the last group may be short. Kafka's format has no room for them, and one wrong bit
 /// in a producer's id shows what that producer aborted: so the checkpoint has them, 4 bytes for 2,048 entries.
@@ -59,7 +44,7 @@ impl GroupSums {
 
     /// Reads the sums of so many entries.
     pub(super) fn decode(from: &mut Cursor<'_>, entries: usize) -> Result<GroupSums, Malformed> {
-        let groups = entries.div_ceil(GROUP_BYTES / AbortedTxn::BYTES);
+        let groups = entries.div_ceil(GROUP_ENTRIES);
         let sums = (0..groups).map(|_| from.u32("sums of aborted transactions"));
         Ok(GroupSums(Some(sums.collect::<Result<_, _>>()?)))
     }
