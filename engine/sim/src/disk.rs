@@ -535,6 +535,10 @@ impl Disk for SimDisk {
         if len > max {
             return Err(SimDisk::error(DiskOp::Read, name, DiskFault::TooLarge, 0));
         }
+        let is_bad = self.world().inner.faults.borrow().breaks_read_of(name, 0..u64::MAX);
+        if is_bad || !inode.borrow().is_readable(0..len) {
+            return Err(SimDisk::error(DiskOp::Read, name, DiskFault::Io, EIO));
+        }
         let (memory, range) = inode.borrow().read(0..len);
         self.storage(|s| {
             s.counters.reads += 1;
