@@ -97,31 +97,33 @@ fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
     assert!(cuts > 100, "only {cuts} logs were cut");
 }
 
+/// Ends producer 1's transaction.
+async fn end(world: &World, shard: &Shard<SimDisk>, committed: bool) {
+    let marker =
+        Marker { producer_id: 1, producer_epoch: 0, coordinator_epoch: 0, committed, transaction_version: 0 };
+    let appended = shard.end_transaction(world.now(), key(0), marker).expect("taken");
+    shard.until_durable(appended.ticket).await.expect("online");
+}
+
+/// Commits more transactions than memory holds the ends of, from this sequence on.
+async fn commit_many(world: &World, shard: &Shard<SimDisk>, first: i32) {
+    for sequence in first..first + 600 {
+        produce(world, shard, key(0), &batch(world.now().wall.0, Some(sequence))).await;
+        end(world, shard, true).await;
+    }
+}
+
 /// Offsets 0 and 1 are of a transaction, and 2 aborts it, in block 3; 3 to 7 are of nobody's. More ends follow than memory holds.
 async fn with_an_old_abort(world: &World) -> Shard<SimDisk> {
     let shard = open(world).await;
-    let end = async |producer_id, committed| {
-        let marker = Marker {
-            producer_id,
-            producer_epoch: 0,
-            coordinator_epoch: 0,
-            committed,
-            transaction_version: 0,
-        };
-        let appended = shard.end_transaction(world.now(), key(0), marker).expect("taken");
-        shard.until_durable(appended.ticket).await.expect("online");
-    };
     for sequence in 0..2 {
         produce(world, &shard, key(0), &batch(world.now().wall.0, Some(sequence))).await;
     }
-    end(1, false).await;
+    end(world, &shard, false).await;
     for _ in 3..8 {
         produce(world, &shard, key(0), &batch(world.now().wall.0, None)).await;
     }
-    for sequence in 2..600 {
-        produce(world, &shard, key(0), &batch(world.now().wall.0, Some(sequence))).await;
-        end(1, true).await;
-    }
+    commit_many(world, &shard, 2).await;
     reopen(world, shard).await
 }
 
@@ -235,17 +237,18 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
     assert_eq!(ends, [2, END].into(), "it is cut in some runs, and whole in the others");
 }
 
-/// Changes the lowest bit of a byte of the first segment's index of aborted transactions.
-async fn flip(world: &World, at: usize) {
-    let (disk, name) = (world.disk(8 << 20), format!("{:020}.txnindex", 0));
+/// Changes a bit of a byte of a file of the first segment.
+async fn flip(world: &World, extension: &str, at: usize, bit: u8) {
+    let (disk, name) = (world.disk(8 << 20), format!("{:020}.{extension}", 0));
     let file = disk.open(&FileName::partition_dir(key(0)).join(name), Open::Existing).await.expect("there");
-    let read = disk.read(&file, 0, BLOCK).await.expect("read");
+    let (len, place) = (disk.len(&file).await.expect("a length"), (at / BLOCK * BLOCK) as u64);
+    let read = disk.read(&file, place, BLOCK).await.expect("read");
     let mut block = disk.take(BLOCK).expect("room");
     block[..BLOCK].fill(0);
     block[..read.len()].copy_from_slice(&read);
-    block[at] ^= 1;
-    disk.write(&file, 0, disk.seal(block, BLOCK)).await.expect("written");
-    disk.truncate(&file, read.len() as u64).await.expect("cut");
+    block[at % BLOCK] ^= bit;
+    disk.write(&file, place, disk.seal(block, BLOCK)).await.expect("written");
+    disk.truncate(&file, len).await.expect("cut");
 }
 
 /// The index has no checksum of its own: it named another producer, or a later first record, and a cut took that over.
@@ -257,18 +260,16 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_their_index() {
         let sound = aborted().await;
         assert_eq!(sound.iter().map(|txn| (txn.producer, txn.first.0)).collect::<Vec<_>>(), [(1, 0)]);
         for at in 0..AbortedTxn::BYTES {
-            flip(&w, at).await;
+            flip(&w, "txnindex", at, 1).await;
             assert_eq!(aborted().await, sound, "byte {at}");
-            flip(&w, at).await;
+            flip(&w, "txnindex", at, 1).await;
         }
-        flip(&w, 9).await;
+        flip(&w, "txnindex", 9, 1).await;
         shard.cut(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
         produce(&w, &shard, key(0), &batch(w.now().wall.0, None)).await;
-        let files = async {
-            drop(reopen(&w, shard.clone()).await);
-            w.files(|name| name.ends_with(".txnindex"))
-        };
-        let entries: Vec<_> = files.await.iter().map(|(_, bytes)| AbortedTxn::read(bytes)).collect();
+        shard.close(w.now()).await.expect("closed");
+        let files = w.files(|name| name.ends_with(".txnindex"));
+        let entries: Vec<_> = files.iter().map(|(_, bytes)| AbortedTxn::read(bytes)).collect();
         assert_eq!(entries, sound, "what the cut has left");
     });
 }
@@ -335,4 +336,41 @@ fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
         });
     }
     assert!(refused > 0, "no range began behind the gap");
+}
+
+/// The segment stood in for its index by the headers of its batches, and nothing vouched for those.
+#[test]
+fn aborted_records_are_not_shown_for_a_wrong_bit_in_the_marker_that_stands_in_for_their_index() {
+    // The marker gets a negative producer, or is no control batch any more.
+    const PRODUCER_AT: usize = 43;
+    const ATTRIBUTES_AT: usize = 21;
+    for (at, bit) in [(PRODUCER_AT, 0x80), (ATTRIBUTES_AT + 1, 0x20)] {
+        World::new(1).run(async move |w| {
+            let shard = with_an_old_abort(&w).await;
+            make_unreadable(&w, 0, "txnindex", 0);
+            flip(&w, "log", 2 * batch(0, Some(0)).len() + at, bit).await;
+            let told = shard.read_committed(key(0), Offset(0), 1, true).await.map(|fetched| fetched.aborted);
+            assert!(matches!(told, Err(FetchError::Fenced(_))), "byte {at}: {told:?}");
+        });
+    }
+}
+
+/// A snapshot that did not verify was passed over, and one that the disk could not read was not.
+#[test]
+fn an_earlier_snapshot_stands_in_for_those_that_cannot_be_read() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        // One transaction over seven segments: only the snapshots before know where it began.
+        const MARKER: i64 = 6 * SEGMENT_BATCHES + 1;
+        for sequence in 0..MARKER as i32 {
+            produce(&w, &shard, key(0), &batch(w.now().wall.0, Some(sequence))).await;
+        }
+        end(&w, &shard, false).await;
+        commit_many(&w, &shard, MARKER as i32).await;
+        let shard = reopen(&w, shard).await;
+        make_unreadable(&w, 6 * SEGMENT_BATCHES, "txnindex", 0);
+        (2..=6).for_each(|segment| make_unreadable(&w, segment * SEGMENT_BATCHES, "snapshot", 0));
+        let told = shard.read_committed(key(0), Offset(0), 1, true).await.expect("read").aborted;
+        assert_eq!(told.iter().map(|txn| (txn.first.0, txn.last.0)).collect::<Vec<_>>(), [(0, MARKER)]);
+    });
 }

@@ -1,11 +1,11 @@
 //! Producers and their transactions as they were at an earlier offset: read from the log again.
 //!
-//! Memory knows that for the end of the log. Further back stand the `.snapshot` of each segment, with the state at its beginning, and the
-//! headers of its batches.
+//! Memory knows that for the end of the log. Further back stand the `.snapshot` of each segment, with the state at its beginning, and its
+//! batches.
 
 use super::fetched::FetchError;
 use crate::base::{Offset, PartitionKey};
-use crate::io::{Disk, FileName};
+use crate::io::{Disk, DiskFault, FileName};
 use crate::log::ProducerTable;
 use crate::log::names::SegmentFile;
 use crate::record::{EndMarker, HEADER_BYTES};
@@ -17,6 +17,14 @@ const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Segments that are gone through where the last ones have no `.snapshot`: then there was no producer at their beginning, or a crash came
 /// before it was written.
 const SEGMENTS_MAX: usize = 4;
+
+/// What a segment's `.snapshot` is found to be.
+enum Snapshot {
+    Whole(Box<ProducerTable>),
+    Missing,
+    /// It does not verify, or cannot be read.
+    Broken,
+}
 
 impl<D: Disk> Shard<D> {
     /// The producers as of `to`, with all ends of transactions from the segment at `base` on that lie below it.
@@ -31,15 +39,25 @@ impl<D: Disk> Shard<D> {
     ) -> Result<ProducerTable, FetchError> {
         let bases: Vec<Offset> = {
             let partition = self.hosted(key)?;
-            let below = partition.written.iter().rev().map(|segment| segment.base);
-            below.filter(|other| *other <= base).take(SEGMENTS_MAX).collect()
+            partition
+                .written
+                .iter()
+                .rev()
+                .map(|segment| segment.base)
+                .filter(|other| *other <= base)
+                .collect()
         };
-        let mut producers = ProducerTable::new();
-        let mut begin = bases.len();
-        for (place, base) in bases.iter().enumerate() {
-            if let Some(snapshot) = self.read_snapshot(key, *base).await? {
-                (producers, begin) = (snapshot, place + 1);
-                break;
+        let (mut producers, mut begin, mut missing) = (ProducerTable::new(), 0, 0);
+        while begin < bases.len() && missing < SEGMENTS_MAX {
+            begin += 1;
+            match self.read_snapshot(key, bases[begin - 1], begin < bases.len()).await? {
+                Snapshot::Whole(snapshot) => {
+                    producers = *snapshot;
+                    break;
+                }
+                Snapshot::Missing => missing += 1,
+                // There were producers, and a transaction of theirs may have begun anywhere before.
+                Snapshot::Broken => missing = 0,
             }
         }
         producers.know_ends_from(bases[..begin].last().copied().unwrap_or(base));
@@ -49,20 +67,25 @@ impl<D: Disk> Shard<D> {
         Ok(producers)
     }
 
+    /// That of the first segment is waited for where the disk cannot read it: nothing else knows what came before.
     async fn read_snapshot(
         &self,
         key: PartitionKey,
         base: Offset,
-    ) -> Result<Option<ProducerTable>, FetchError> {
+        has_earlier: bool,
+    ) -> Result<Snapshot, FetchError> {
         let name = FileName::partition_dir(key).join(SegmentFile::Snapshot.name(base));
-        let Some(bytes) = self.inner.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await? else {
-            return Ok(None);
+        let error = match self.inner.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await {
+            Ok(None) => return Ok(Snapshot::Missing),
+            Ok(Some(bytes)) => match ProducerTable::decode_snapshot(&bytes) {
+                Ok(producers) => return Ok(Snapshot::Whole(Box::new(producers))),
+                Err(error) => error.to_string(),
+            },
+            Err(error) if error.fault == DiskFault::Io && has_earlier => error.to_string(),
+            Err(error) => return Err(error.into()),
         };
-        let read = ProducerTable::decode_snapshot(&bytes);
-        if let Err(error) = &read {
-            tracing::warn!(file = %name, %error, "a snapshot of producers does not hold: an earlier one is taken");
-        }
-        Ok(read.ok())
+        tracing::warn!(file = %name, error, "a snapshot of producers does not hold: an earlier one is taken");
+        Ok(Snapshot::Broken)
     }
 
     async fn replay_segment(
@@ -75,20 +98,18 @@ impl<D: Disk> Shard<D> {
         let source = self.source(key, base).await?;
         self.ask_again(key, base);
         let mut walk = self.walk_from(&source, base).await?;
+        // One wrong bit makes an id negative, and never that of nobody.
         while let Some(found) =
-            self.find_batch(&source, &mut walk, |found| found.header.producer_id() >= 0).await?
+            self.find_batch(&source, &mut walk, |found| found.header.producer_id() != -1).await?
         {
+            // Only the CRC of the whole batch vouches for what its header says of its producer and its end.
+            let Some(batch) = self.whole_batch(&source, &mut walk, &found).await? else { continue };
             // A log start may divide a batch, and a cut there takes all of it.
             if found.header.last_offset() >= to {
                 break;
             }
-            let end = match found.header.attributes().is_control() {
-                false => None,
-                true => match self.whole_batch(&source, &mut walk, &found).await? {
-                    Some(batch) => EndMarker::read(&found.header, &batch[HEADER_BYTES..]),
-                    None => continue,
-                },
-            };
+            let is_control = found.header.attributes().is_control();
+            let end = is_control.then(|| EndMarker::read(&found.header, &batch[HEADER_BYTES..])).flatten();
             producers.apply_with(&found.header, end);
             producers.settle_batches(to, to);
             walk.pass(&found);
