@@ -4,6 +4,7 @@
 //! | file | what |
 //! |---|---|
 //! | [`plan`] | what a seed wants to happen |
+//! | `partitions` | which there are |
 //! | `run` | carries it out |
 //! | [`trouble`] | what a rough disk does meanwhile |
 //! | `model` | what a partition holds, as its clients know it, and what must hold |
@@ -16,10 +17,12 @@
 //! - who reads committed records is given each of them, and none of a transaction that is open or was aborted;
 //! - each open transaction is known, with its producer's epoch and its first offset.
 //!
-//! On a rough disk a read, a cut or a start may be refused. What is answered must hold all the same, and once the disk is healed all is read.
+//! On a rough disk a read, a cut or a start may be refused. What is answered must hold all the same, and once the disk is healed all is read
+//! of partitions whose segments are not damaged.
 
 pub(in crate::run) mod consumer;
 mod model;
+mod partitions;
 pub mod plan;
 mod run;
 pub mod trouble;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::partitions::{COMPACTED, PARTITIONS};
 use super::trouble::Trouble;
 use crate::faults::Side;
 use crate::random::Random;
@@ -9,13 +10,7 @@ use crate::run::keep::Keep;
 use crate::run::plan::End;
 use crate::run::{Op, Outcome, Planned};
 
-/// Partitions of a run.
-pub(super) const PARTITIONS: usize = 3;
-
-/// The one that is compacted. Its log is never cut: what is aborted where compaction has been was shown by every replica, and stays so.
-pub(super) const COMPACTED: usize = 1;
-
-/// Transactional producers of each.
+/// Transactional producers of each partition.
 pub(super) const PRODUCERS: usize = 4;
 
 /// One thing that happens. Places are given in a million parts of the log as it is then.
@@ -67,7 +62,7 @@ impl Plan {
         Plan { world_seed, ops }
     }
 
-    /// The same on a disk that fails, hides blocks for a while, and damages indexes.
+    /// The same on a disk that fails, hides blocks for a while, and damages files.
     #[must_use]
     pub fn rough(seed: u64) -> Plan {
         let Plan { world_seed, ops: calm } = Plan::of(seed);

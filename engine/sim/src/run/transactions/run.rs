@@ -4,18 +4,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId};
-use engine::config::{Cleanup, TopicSettings};
+use engine::base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, ProducerId};
 use engine::io::{BLOCK, IO_BYTES_MAX};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker};
 use engine::shard::{AppendError, Appended, CutError, FetchError, Marker, Shard, ShardSettings};
-use uuid::Uuid;
 
 use super::consumer;
 use super::model::{Given, Model, What};
-use super::plan::{Act, COMPACTED, PARTITIONS, PRODUCERS, Plan};
-use super::trouble::Trouble;
+use super::partitions::{PARTITIONS, key_of, settings};
+use super::plan::{Act, PRODUCERS, Plan};
+use super::trouble::{Trouble, is_rotten};
 use crate::disk::SimDisk;
 use crate::faults::CutAt;
 use crate::joined;
@@ -73,28 +72,11 @@ pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
     Outcome { failure, story: run.story, hash: run.world.trace_hash() }
 }
 
-/// The settings of the `n`-th partition: small segments, one of them compacted, one that is deleted by size.
-fn settings(n: usize, random: &mut Random) -> TopicSettings {
-    let segment_bytes = [2, 4, 16][random.index(3)] * 1024;
-    TopicSettings {
-        segment_bytes,
-        cleanup: if n == COMPACTED { Cleanup::Compact } else { Cleanup::Delete },
-        retention_bytes: (n == 2).then_some(4 * u64::from(segment_bytes)),
-        retention_ms: None,
-        min_cleanable_dirty_ppm: 0,
-        min_compaction_lag_ms: 0,
-        delete_retention_ms: 3_600_000,
-        index_interval_bytes: 512,
-        ..TopicSettings::default()
-    }
-}
-
 impl Run {
     fn new(plan: &Plan) -> Run {
         let mut random = Random::new(plan.world_seed ^ 0x7a);
         let partition = |n: usize| {
-            let key = PartitionKey { topic: TopicId(Uuid::from_u128(n as u128 + 1)), index: 0 };
-            let settings = settings(n, &mut random);
+            let (key, settings) = (key_of(n), settings(n, &mut random));
             let hosted = HostedPartition { key, core: CoreId(0), leader_epoch: LeaderEpoch(0), settings };
             Partition { hosted, model: Rc::default() }
         };
@@ -288,7 +270,9 @@ impl Run {
             Some(Ok(fetched)) => fetched,
             // Retention was faster.
             Some(Err(FetchError::OutOfRange(now))) if now.log_start.0 > from => return Ok(now.log_start.0),
-            Some(Err(error @ (FetchError::Fenced(_) | FetchError::Disk(_)))) if self.is_troubled => {
+            Some(Err(error @ (FetchError::Fenced(_) | FetchError::Disk(_))))
+                if self.is_troubled || is_rotten(&self.world, &key) =>
+            {
                 self.world.note(&[12, from as u64], || format!("{key} refuses {from}: {error}"));
                 self.story.fenced += 1;
                 let behind = if let FetchError::Fenced(range) = error { range.end.0 } else { from };

@@ -1,9 +1,12 @@
-//! What a rough disk does to a machine with transactions. None of it loses a record: all that is refused meanwhile must be there in the end.
+//! What a rough disk does to a machine with transactions. Only a damaged segment loses records: all else that is refused must be there in the end.
 
+use engine::base::PartitionKey;
 use engine::io::{BLOCK, DiskOp, FileName};
 
+use super::partitions::{COMPACTED, PARTITIONS, key_of};
 use crate::inode::Harm;
 use crate::random::Random;
+use crate::run::atlas::dir_of;
 use crate::run::plan::OPERATIONS;
 use crate::world::World;
 
@@ -20,6 +23,8 @@ pub enum Trouble {
     Hide { blocks: usize, draw: u64 },
     /// A block of a file beside a segment is damaged for good.
     Rot { harm: Harm, draw: u64 },
+    /// One of a closed segment is.
+    RotSegment { partition: usize, harm: Harm, draw: u64 },
     /// Every operation succeeds, and what was hidden can be read.
     Heal,
 }
@@ -34,6 +39,13 @@ impl Trouble {
             }
             2..5 => Trouble::Hide { blocks: random.within(1..6) as usize, draw: random.bits() },
             5..7 => Trouble::Rot { harm: Harm::ALL[random.index(Harm::ALL.len())], draw: random.bits() },
+            // What the engine cannot tell is left out: another partition's batch with the same offsets, and in a compacted log a
+            // higher offset (`engine/docs/data_on_disk.md`).
+            7 if random.coin() => {
+                let partition = (COMPACTED + 1 + random.index(PARTITIONS - 1)) % PARTITIONS;
+                let harm = [Harm::Bit, Harm::Zeros, Harm::Unreadable][random.index(3)];
+                Trouble::RotSegment { partition, harm, draw: random.bits() }
+            }
             _ => Trouble::Heal,
         }
     }
@@ -53,17 +65,32 @@ impl Trouble {
                     });
                 }
             }
-            Trouble::Rot { harm, draw } => {
-                let Some((file, block)) = any_block(world, &mut Random::new(draw), is_beside) else { return };
-                if world.harm(&file, block, harm) {
-                    world.note(&[8], || format!("block {block} of {file} is damaged"));
-                }
+            Trouble::Rot { harm, draw } => rot(world, harm, draw, is_beside),
+            Trouble::RotSegment { partition, harm, draw } => {
+                let dir = dir_of(&key_of(partition));
+                let is_segment = |name: &str| name.starts_with(&dir) && name.ends_with(".log");
+                let active =
+                    world.files(is_segment).into_iter().map(|(name, _)| name).max().unwrap_or_default();
+                rot(world, harm, draw, |name| is_segment(name) && name != active);
             }
             Trouble::Heal => world.faults(|f| {
                 f.eio_ppm = 0;
                 f.bad_blocks.clear();
             }),
         }
+    }
+}
+
+/// Whether a segment that a partition still has was damaged for good.
+pub(super) fn is_rotten(world: &World, key: &PartitionKey) -> bool {
+    let dir = dir_of(key);
+    world.is_damaged(|name| name.starts_with(&dir) && name.ends_with(".log"))
+}
+
+fn rot(world: &World, harm: Harm, draw: u64, pick: impl Fn(&str) -> bool) {
+    let Some((file, block)) = any_block(world, &mut Random::new(draw), pick) else { return };
+    if world.harm(&file, block, harm) {
+        world.note(&[8], || format!("block {block} of {file} is damaged"));
     }
 }
 

@@ -1,0 +1,34 @@
+//! The partitions of a run.
+
+use engine::base::{PartitionKey, TopicId};
+use engine::config::{Cleanup, TopicSettings};
+use uuid::Uuid;
+
+use crate::random::Random;
+
+/// How many there are.
+pub(super) const PARTITIONS: usize = 3;
+
+/// The one that is compacted. Its log is never cut: what is aborted where compaction has been was shown by every replica, and stays so.
+pub(super) const COMPACTED: usize = 1;
+
+/// The `n`-th.
+pub(super) fn key_of(n: usize) -> PartitionKey {
+    PartitionKey { topic: TopicId(Uuid::from_u128(n as u128 + 1)), index: 0 }
+}
+
+/// The settings of the `n`-th partition: small segments, one of them compacted, one that is deleted by size.
+pub(super) fn settings(n: usize, random: &mut Random) -> TopicSettings {
+    let segment_bytes = [2, 4, 16][random.index(3)] * 1024;
+    TopicSettings {
+        segment_bytes,
+        cleanup: if n == COMPACTED { Cleanup::Compact } else { Cleanup::Delete },
+        retention_bytes: (n == 2).then_some(4 * u64::from(segment_bytes)),
+        retention_ms: None,
+        min_cleanable_dirty_ppm: 0,
+        min_compaction_lag_ms: 0,
+        delete_retention_ms: 3_600_000,
+        index_interval_bytes: 512,
+        ..TopicSettings::default()
+    }
+}
