@@ -374,3 +374,37 @@ fn an_earlier_snapshot_stands_in_for_those_that_cannot_be_read() {
         assert_eq!(told.iter().map(|txn| (txn.first.0, txn.last.0)).collect::<Vec<_>>(), [(0, MARKER)]);
     });
 }
+
+/// A cut took the last batch of a producer that it could read for the last one. The next was refused for ever.
+#[test]
+fn a_producer_whose_last_batch_a_cut_cannot_read_goes_on() {
+    let idempotent = |sequence| {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(1), ProducerEpoch(0), sequence);
+        builder.push(1_000, None, Some(&[7; VALUE_BYTES]), &[]);
+        builder.finish()
+    };
+    // Whether a batch is taken behind the cut. The producer's last one before it has sequence 1, and lies in block 3.
+    let is_taken = |is_hidden: bool, sequence| {
+        World::new(1).run(async move |w| {
+            let shard = open(&w).await;
+            let others = (2..7).map(|_| batch(1_000, None));
+            // More are cut off than a partition remembers of a producer.
+            for batch in (0..2).map(idempotent).chain(others).chain((2..10).map(idempotent)) {
+                produce(&w, &shard, key(0), &batch).await;
+            }
+            let shard = reopen(&w, shard).await;
+            if is_hidden {
+                make_unreadable(&w, 0, "log", 3);
+            }
+            shard.cut(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
+            shard.append(w.now(), key(0), &idempotent(sequence)).is_ok()
+        })
+    };
+    assert_eq!([2, 3].map(|sequence| is_taken(false, sequence)), [true, false]);
+    assert_eq!(
+        [2, 3].map(|sequence| is_taken(true, sequence)),
+        [true, true],
+        "it is forgotten: any may come"
+    );
+}
