@@ -18,7 +18,7 @@
 //! - each open transaction is known, with its producer's epoch and its first offset.
 //!
 //! On a rough disk a read, a cut or a start may be refused. What is answered must hold all the same, and once the disk is healed all is read
-//! of partitions whose segments are not damaged.
+//! that lasting damage does not stand before.
 
 pub(in crate::run) mod consumer;
 mod model;

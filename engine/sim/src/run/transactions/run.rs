@@ -14,7 +14,7 @@ use super::consumer;
 use super::model::{Given, Model, What};
 use super::partitions::{PARTITIONS, key_of, settings};
 use super::plan::{Act, PRODUCERS, Plan};
-use super::trouble::{Trouble, is_rotten};
+use super::trouble::{Trouble, is_lasting};
 use crate::disk::SimDisk;
 use crate::faults::CutAt;
 use crate::joined;
@@ -271,7 +271,7 @@ impl Run {
             // Retention was faster.
             Some(Err(FetchError::OutOfRange(now))) if now.log_start.0 > from => return Ok(now.log_start.0),
             Some(Err(error @ (FetchError::Fenced(_) | FetchError::Disk(_))))
-                if self.is_troubled || is_rotten(&self.world, &key) =>
+                if self.is_troubled || is_lasting(&self.world, &key, &error) =>
             {
                 self.world.note(&[12, from as u64], || format!("{key} refuses {from}: {error}"));
                 self.story.fenced += 1;

@@ -1,7 +1,8 @@
-//! What a rough disk does to a machine with transactions. Only a damaged segment loses records: all else that is refused must be there in the end.
+//! What a rough disk does to a machine with transactions. What is refused must be there in the end, but for what `is_lasting`.
 
 use engine::base::PartitionKey;
 use engine::io::{BLOCK, DiskOp, FileName};
+use engine::shard::FetchError;
 
 use super::partitions::{COMPACTED, PARTITIONS, key_of};
 use crate::inode::Harm;
@@ -81,10 +82,19 @@ impl Trouble {
     }
 }
 
-/// Whether a segment that a partition still has was damaged for good.
-pub(super) fn is_rotten(world: &World, key: &PartitionKey) -> bool {
+/// Whether a reader may be refused for good: a segment of the partition is damaged, or the snapshot of its first one is, which
+/// nothing stands in for.
+pub(super) fn is_lasting(world: &World, key: &PartitionKey, error: &FetchError) -> bool {
     let dir = dir_of(key);
-    world.is_damaged(|name| name.starts_with(&dir) && name.ends_with(".log"))
+    let is_segment = |name: &str| name.starts_with(&dir) && name.ends_with(".log");
+    let is_first_snapshot = |file: &FileName| {
+        let first = world.files(is_segment).into_iter().map(|(name, _)| name).min();
+        first.is_some_and(|log| log.replace(".log", ".snapshot") == file.as_str())
+    };
+    match error {
+        FetchError::Disk(error) if is_first_snapshot(&error.file) => !world.damaged(&error.file).is_empty(),
+        _ => world.is_damaged(is_segment),
+    }
 }
 
 fn rot(world: &World, harm: Harm, draw: u64, pick: impl Fn(&str) -> bool) {
