@@ -7,7 +7,7 @@ use engine::config::{Cleanup, TopicSettings};
 use engine::io::{BLOCK, Disk, DiskOp, FileName, Open};
 use engine::log::index::{AbortedTxn, Entry};
 use engine::record::{BatchBuilder, Codec};
-use engine::shard::{CutError, FetchError, Marker, RecoveryError, Shard};
+use engine::shard::{CutError, DeleteRecords, FetchError, Marker, RecoveryError, Shard};
 use sim::faults::{CutAt, Side};
 use sim::{Harm, SimDisk, World};
 
@@ -355,23 +355,55 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_the_marker_that_stands_in_fo
     }
 }
 
+/// The offset of the marker of [`with_a_long_abort`].
+const MARKER: i64 = 6 * SEGMENT_BATCHES + 1;
+
+/// One transaction over seven segments was aborted long ago. Its index cannot be read, nor can the last five snapshots.
+async fn with_a_long_abort(world: &World) -> Shard<SimDisk> {
+    let shard = open(world).await;
+    for sequence in 0..MARKER as i32 {
+        produce(world, &shard, key(0), &batch(world.now().wall.0, Some(sequence))).await;
+    }
+    end(world, &shard, false).await;
+    commit_many(world, &shard, MARKER as i32).await;
+    let shard = reopen(world, shard).await;
+    make_unreadable(world, 6 * SEGMENT_BATCHES, "txnindex", 0);
+    (2..=6).for_each(|segment| make_unreadable(world, segment * SEGMENT_BATCHES, "snapshot", 0));
+    shard
+}
+
 /// A snapshot that did not verify was passed over, and one that the disk could not read was not.
 #[test]
 fn an_earlier_snapshot_stands_in_for_those_that_cannot_be_read() {
     World::new(1).run(async |w| {
-        let shard = open(&w).await;
-        // One transaction over seven segments: only the snapshots before know where it began.
-        const MARKER: i64 = 6 * SEGMENT_BATCHES + 1;
-        for sequence in 0..MARKER as i32 {
-            produce(&w, &shard, key(0), &batch(w.now().wall.0, Some(sequence))).await;
-        }
-        end(&w, &shard, false).await;
-        commit_many(&w, &shard, MARKER as i32).await;
-        let shard = reopen(&w, shard).await;
-        make_unreadable(&w, 6 * SEGMENT_BATCHES, "txnindex", 0);
-        (2..=6).for_each(|segment| make_unreadable(&w, segment * SEGMENT_BATCHES, "snapshot", 0));
+        let shard = with_a_long_abort(&w).await;
         let told = shard.read_committed(key(0), Offset(0), 1, true).await.expect("read").aborted;
         assert_eq!(told.iter().map(|txn| (txn.first.0, txn.last.0)).collect::<Vec<_>>(), [(0, MARKER)]);
+    });
+}
+
+/// A reader was told that its offset was out of range, for a segment far below it had gone: a consumer jumps then.
+#[test]
+fn retention_of_what_stands_in_for_an_index_does_not_put_a_reader_out_of_range() {
+    const FROM: i64 = 3 * SEGMENT_BATCHES;
+    World::new(1).run(async |w| {
+        let shard = with_a_long_abort(&w).await;
+        w.faults(|f| f.reads_late = Duration::from_millis(100));
+        let reader = shard.clone();
+        let read = w.start(async move {
+            let told =
+                reader.read_committed(key(0), Offset(MARKER - 1), 1, true).await.expect("read").aborted;
+            assert_eq!(told.iter().map(|txn| (txn.first.0, txn.last.0)).collect::<Vec<_>>(), [(0, MARKER)]);
+        });
+        w.sleep(Duration::from_secs(2)).await;
+        assert!(!read.is_ready(), "it is at the first of the segments");
+        let want = DeleteRecords { key: key(0), before: Some(Offset(FROM)) };
+        assert_eq!(shard.delete_records(&[want]).await, [Ok(Offset(FROM))]);
+        w.faults(|f| f.bad_blocks.retain(|name, _| !name.base().starts_with(&format!("{FROM:020}"))));
+        shard.housekeep(w.now()).await;
+        while !read.is_ready() {
+            w.sleep(Duration::from_millis(100)).await;
+        }
     });
 }
 

@@ -37,16 +37,33 @@ impl<D: Disk> Shard<D> {
         base: Offset,
         to: Offset,
     ) -> Result<ProducerTable, FetchError> {
-        let bases: Vec<Offset> = {
-            let partition = self.hosted(key)?;
-            partition
-                .written
-                .iter()
-                .rev()
-                .map(|segment| segment.base)
-                .filter(|other| *other <= base)
-                .collect()
-        };
+        loop {
+            let (mut producers, bases) = self.last_snapshot(key, base).await?;
+            producers.know_ends_from(bases.last().copied().unwrap_or(base));
+            let replayed = async {
+                for base in bases.iter().rev() {
+                    self.replay_segment(key, *base, to, &mut producers).await?;
+                }
+                Ok(())
+            };
+            let replayed = replayed.await;
+            // Retention may have taken a segment below the one that is asked for, which is no reason to refuse that.
+            let first = self.hosted(key)?.written.iter().next().map(|segment| segment.base);
+            if bases.last().is_none_or(|oldest| first <= Some(*oldest)) {
+                return replayed.map(|()| producers);
+            }
+        }
+    }
+
+    /// The producers at the beginning of the segment at `base`, or of an earlier one; and the segments from `base` back to that one.
+    async fn last_snapshot(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+    ) -> Result<(ProducerTable, Vec<Offset>), FetchError> {
+        let mut bases: Vec<Offset> =
+            self.hosted(key)?.written.iter().rev().map(|segment| segment.base).collect();
+        bases.retain(|other| *other <= base);
         let (mut producers, mut begin, mut missing) = (ProducerTable::new(), 0, 0);
         while begin < bases.len() && missing < SEGMENTS_MAX {
             begin += 1;
@@ -60,11 +77,8 @@ impl<D: Disk> Shard<D> {
                 Snapshot::Broken => missing = 0,
             }
         }
-        producers.know_ends_from(bases[..begin].last().copied().unwrap_or(base));
-        for base in bases[..begin].iter().rev() {
-            self.replay_segment(key, *base, to, &mut producers).await?;
-        }
-        Ok(producers)
+        bases.truncate(begin);
+        Ok((producers, bases))
     }
 
     /// That of the first segment is waited for where the disk cannot read it: nothing else knows what came before.
