@@ -313,17 +313,48 @@ impl Checkpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::index::AbortedTxn;
 
     #[test]
     fn a_checkpoint_that_no_start_could_read_is_refused() {
         let head =
             CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
         let mut out = vec![0; CHECKPOINT_BYTES_MAX as usize + 1];
+        out[..MAGIC.len()].copy_from_slice(&MAGIC);
         assert!(!seal(&mut out, &head, 0));
         out.truncate(HEADER_BYTES + 100);
         assert!(seal(&mut out, &head, 0));
         assert_eq!(claimed_bytes(&out), Some(out.len() as u64));
     }
+
+    #[test]
+    fn one_partition_with_sums_decides_the_magic_wherever_it_stands() {
+        let head =
+            CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
+        let plain = PartitionState::new(PartitionKey::default(), LeaderEpoch(0));
+        let (mut held, mut closed) = (plain.clone(), plain.clone());
+        held.index.on_aborted(AbortedTxn {
+            producer: 1,
+            first: Offset(0),
+            last: Offset(1),
+            last_stable: Offset(2),
+        });
+        closed.aborted.close(Offset(0), held.index.aborted.whole());
+        for (states, magic) in [
+            ([&plain, &plain], b"RLCHKPT1"),
+            ([&held, &plain], b"RLCHKPT2"),
+            ([&closed, &held], b"RLCHKPT3"),
+            ([&held, &closed], b"RLCHKPT3"),
+        ] {
+            let mut out = Vec::new();
+            begin(&mut out);
+            states.iter().for_each(|state| add(&mut out, state));
+            assert!(seal(&mut out, &head, 2) && out.starts_with(magic));
+            let read = Checkpoint::decode(&out).expect("it is sound").partitions;
+            assert!(read.iter().map(|state| &state.aborted).eq(states.map(|state| &state.aborted)));
+        }
+    }
+
     #[test]
     fn a_log_that_begins_behind_its_end_is_damage_and_stops_no_process() {
         let head =
