@@ -117,6 +117,12 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.bytes == 0
     }
 
+    /// Whether it holds anything that is flushed before it is acknowledged.
+    #[must_use]
+    pub fn needs_flush(&self) -> bool {
+        self.needs_flush
+    }
+
     /// Bytes so far, those of extents included.
     #[must_use]
     pub fn bytes(&self) -> usize {

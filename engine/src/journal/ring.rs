@@ -24,6 +24,13 @@ struct Used {
     covered: u64,
 }
 
+/// A file that is not used again, free or not, as long as the header of the one behind it may be lost.
+#[derive(Clone, Copy, Debug)]
+struct Kept {
+    file: JournalFile,
+    next: JournalFile,
+}
+
 /// The files of one core in their order of use.
 ///
 /// `active → sealed → (a checkpoint covers its last sequence) → free → active`. One that failed goes
@@ -43,6 +50,7 @@ pub struct Ring {
     aside: Vec<Used>,
     /// Files that failed and hold nothing that is needed.
     gone: Vec<JournalFile>,
+    kept: Option<Kept>,
 }
 
 impl Ring {
@@ -91,13 +99,19 @@ impl Ring {
         self.active.map(|used| used.file)
     }
 
-    /// Whether less than one part in `parts` of the active file is left, and no checkpoint has covered it since then.
-    #[must_use]
-    pub fn nears_end(&self, parts: u64) -> bool {
-        self.active.is_some_and(|active| {
-            let near = active.file.bytes - active.file.bytes / parts;
-            active.end > near && active.covered <= near
-        })
+    /// Keeps the file that [`Ring::advance`] has just left from being used again: until [`Ring::keep_none`], or until the active one
+    /// has failed and a checkpoint covers it. False if another is kept still.
+    pub fn keep_last(&mut self) -> bool {
+        let (None, Some(last), Some(active)) = (self.kept, self.sealed.back(), self.active) else {
+            return false;
+        };
+        self.kept = Some(Kept { file: last.file, next: active.file });
+        true
+    }
+
+    /// The header behind the file that was kept is durable.
+    pub fn keep_none(&mut self) {
+        self.kept = None;
     }
 
     /// A checkpoint begins: what the active file holds now will be covered when it is trimmed.
@@ -128,7 +142,8 @@ impl Ring {
     /// `first_sequence`. `None` while a checkpoint must free one first.
     pub fn advance(&mut self, first_sequence: u64, bytes: usize) -> Option<JournalFile> {
         let fits = |f: &JournalFile| FILE_HEADER_BYTES + bytes as u64 <= f.bytes;
-        let file = match self.free.iter().position(fits) {
+        let kept = self.kept.map(|kept| kept.file);
+        let file = match self.free.iter().position(|file| fits(file) && kept != Some(*file)) {
             Some(index) => self.free.remove(index)?,
             None => self.active.filter(|a| a.last_sequence <= self.covered && fits(&a.file))?.file,
         };
@@ -183,6 +198,7 @@ impl Ring {
         let (gone, aside): (Vec<Used>, Vec<Used>) =
             self.aside.drain(..).partition(|used| used.last_sequence <= covered);
         self.aside = aside;
+        self.kept.take_if(|kept| gone.iter().any(|used| used.file == kept.next));
         self.gone.extend(gone.into_iter().map(|used| used.file));
         while let Some(used) = self.sealed.front() {
             if used.last_sequence > covered {

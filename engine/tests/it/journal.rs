@@ -199,6 +199,31 @@ fn a_file_is_used_again_only_when_a_checkpoint_covers_its_last_frame() {
     assert_eq!(ring.advance(4, BLOCK).map(|f| f.number), Some(0));
 }
 
+#[test]
+fn the_file_before_a_late_header_is_kept_until_a_start_needs_its_own_no_more() {
+    let with_a_late_header = || {
+        let mut ring = Ring::new();
+        (0..2).for_each(|number| ring.add(JournalFile { number, bytes: 2 * BLOCK as u64 }));
+        for sequence in 1..3 {
+            ring.advance(sequence, BLOCK).expect("a file");
+            ring.place(sequence, BLOCK).expect("room");
+        }
+        assert!(ring.keep_last() && !ring.keep_last());
+        ring.trim(1);
+        assert_eq!(ring.advance(3, BLOCK), None);
+        ring
+    };
+    let mut flushed = with_a_late_header();
+    flushed.keep_none();
+    assert_eq!(flushed.advance(3, BLOCK).map(|file| file.number), Some(0));
+    let mut failed = with_a_late_header();
+    failed.set_aside();
+    failed.trim(1);
+    assert_eq!(failed.advance(3, BLOCK), None, "frame 2 may be gone with its header");
+    failed.trim(2);
+    assert_eq!(failed.advance(3, BLOCK).map(|file| file.number), Some(0));
+}
+
 /// A frame with one extent at `position`; the batch as it must lie in the segment; its middle.
 fn extent_frame(position: u64, value_bytes: usize) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
     let place = BatchPlace { position, ..place(3) };

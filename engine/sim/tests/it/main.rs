@@ -27,6 +27,7 @@ mod full_disk;
 mod fuzz;
 mod hand_over;
 mod large_batches;
+mod late_header;
 mod late_writes;
 mod lies;
 mod many_partitions;

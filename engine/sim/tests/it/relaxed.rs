@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use engine::config::TopicSettings;
+use engine::io::BLOCK;
 use engine::partition::HostedPartition;
 use engine::shard::{AppendError, Shard, ShardSettings};
 use sim::{Counters, SimDisk, World};
@@ -60,7 +61,10 @@ fn written_once(seed: u64) -> World {
         let (before, after) = load(&w, &shard, 2, 60).await;
         let stats = shard.stats();
         assert!(stats.checkpoints > 2 && stats.segments_rolled > 0, "{stats:?}");
-        assert_eq!(after.bytes_written_cached - before.bytes_written_cached, stats.journal_bytes);
+        // Ten frames fill a file, whose header may go their way too.
+        let frames = stats.journal_bytes..stats.journal_bytes + stats.commits.div_ceil(10) * BLOCK as u64;
+        let cached = after.bytes_written_cached - before.bytes_written_cached;
+        assert!(frames.contains(&cached), "{cached} bytes, not {frames:?}");
         assert_eq!(
             (after.syncs_of_all, stats.flushes),
             (before.syncs_of_all, 0),
@@ -151,23 +155,4 @@ fn producers_wait_while_the_disk_is_behind_and_go_on_with_it() {
     });
     world.kill();
     assert_eq!(kept(&world, 1), [taken]);
-}
-
-/// The header of the next file is flushed, and frames wait for that: it took as long as the device needed for all segments.
-#[test]
-fn at_a_moderate_rate_a_checkpoint_is_taken_just_before_each_journal_file_is_full() {
-    const FILES: u64 = 6;
-    let checkpoints = |pause| {
-        World::new(1).run(|w| async move {
-            let (shard, mut taken_at) = (start(&w, 2, u64::MAX).await, Vec::new());
-            while shard.stats().journal_bytes < FILES * JOURNAL {
-                produce(&w, &shard, key(0), &batch(1, 4000)).await;
-                w.sleep(pause).await;
-                taken_at.resize(shard.stats().checkpoints as usize, shard.stats().journal_bytes % JOURNAL);
-            }
-            taken_at.iter().filter(|at| **at > JOURNAL / 8 * 7).count() as u64
-        })
-    };
-    assert!(checkpoints(Duration::from_millis(20)) >= FILES - 1);
-    assert!(checkpoints(Duration::ZERO) <= FILES / 2, "files that fill fast have no time for one");
 }

@@ -19,6 +19,7 @@
 //! All frames in flight lie in one journal file: the next file is begun when none is. When that file
 //! fails they move to another (`relocate`).
 
+use std::cell::Cell;
 use std::pin::pin;
 
 use futures_util::future::{join, join_all};
@@ -67,7 +68,13 @@ struct Placed<D: Disk> {
 impl<D: Disk> Shard<D> {
     /// Writes and acknowledges frames until [`Shard::close`]. Spawn it once.
     pub async fn run_commits(&self) {
-        join_all((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_lane())).await;
+        let ended = Cell::new(false);
+        let lanes = async {
+            join_all((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_lane())).await;
+            ended.set(true);
+            self.inner.placed.notify();
+        };
+        join(lanes, self.run_headers(&ended)).await;
     }
 
     async fn run_commit_lane(&self) {
@@ -143,6 +150,11 @@ impl<D: Disk> Shard<D> {
                 continue;
             }
             self.inner.state.borrow_mut().journal.placing_since.get_or_insert(self.inner.disk.now());
+            let has_header = self.inner.state.borrow().journal.has_header()?;
+            if !has_header && self.inner.state.borrow().flush_is_next() {
+                wait.await;
+                continue;
+            }
             if self.inner.state.borrow().frame.is_empty() {
                 // Woken only because relaxed writes are due for their flush.
                 self.flush_journal().await?;
@@ -163,6 +175,10 @@ impl<D: Disk> Shard<D> {
             if let Some(placed) = sealed {
                 self.inner.room.notify();
                 return Ok(Some(placed));
+            }
+            if !has_header {
+                wait.await;
+                continue;
             }
             if !self.until_settled().await {
                 return Ok(None);
@@ -342,6 +358,11 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
+    /// Whether the journal is to be flushed, with the open frame or without one.
+    pub(super) fn flush_is_next(&self) -> bool {
+        self.frame.needs_flush() || self.journal.unflushed.due
+    }
+
     /// Has the open frame tell where the logs end that only the frame before has something of: were that one damaged,
     /// nothing else would.
     fn tell_ends(&mut self, disk: &D) {

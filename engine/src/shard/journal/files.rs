@@ -1,67 +1,37 @@
 //! The journal files of a shard: prepared ahead, used in turn, flushed for relaxed topics.
 
-use crate::shard::journal::state::Unflushed;
-use zerocopy::IntoBytes;
-
+use super::state::Unflushed;
 use crate::base::{Now, Site, buggify};
-use crate::io::{BLOCK, Disk, DiskResult, FileName, IO_BYTES_MAX, Open};
-use crate::journal::{FileHeader, JournalFile, file_name, next_incarnation};
-use crate::shard::health::offline_state::OfflineCause;
+use crate::io::{Disk, DiskResult, FileName, IO_BYTES_MAX, Open};
+use crate::journal::{JournalFile, file_name};
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Opens the next free file: its header is durable before its first frame is written. What relaxed topics have in the file
-    /// before it need not be flushed for that, as the header says so; a flush that is to cover it flushes both.
+    /// Opens the next free file. What relaxed topics have in the file before it need not be flushed for that, as the header says
+    /// so; a flush that is to cover it flushes both.
     pub(crate) async fn next_journal(&self) -> DiskResult<bool> {
-        let (file, first) = {
+        let (file, first, is_late) = {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let bytes = state.frame.disk_bytes();
             let last = state.journal.ring.active();
             let Some(file) = state.journal.ring.advance(state.sequence, bytes) else { return Ok(false) };
-            if let Some(last) = last.filter(|_| state.journal.unflushed.bytes > 0) {
-                state.journal.behind.push(last.number);
-            }
+            let unflushed = last.filter(|last| state.journal.unflushed.bytes > 0 && *last != file);
             // A checkpoint covers what it held.
             state.journal.behind.retain(|&number| number != file.number);
-            (file, state.sequence)
+            state.journal.behind.extend(unflushed.map(|last| last.number));
+            // One that an earlier life left may have a damaged header, for which only its first frame stands in.
+            let is_known = state.journal.files.contains_key(&file.number);
+            let is_late =
+                is_known && unflushed.is_some() && !state.flush_is_next() && state.journal.ring.keep_last();
+            (file, state.sequence, is_late)
         };
-        self.begin_journal(file, first).await.map(|_| true)
-    }
-
-    /// Makes a file the one that begins with the frame `first`: its header is durable when this returns.
-    pub(crate) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
-        let header = {
-            let mut state = self.inner.state.borrow_mut();
-            state.journal.incarnation = next_incarnation(state.journal.incarnation, self.inner.core.0);
-            state.journal.starved = false;
-            state.journal.begun_at = self.inner.now.get().mono;
-            state.journal.takes_states = state.journal.last_state >= first;
-            let flushed = state.journal.flush_mark.min(first - 1);
-            let header = FileHeader::new(self.inner.core.0, state.journal.incarnation, first, flushed);
-            if state.journal.takes_states { header.with_states() } else { header }
-        };
-        let handle = self.journal_handle(file).await?;
-        let mut block = self.take_io(BLOCK).await;
-        block[..BLOCK].fill(0);
-        block[..header.as_bytes().len()].copy_from_slice(header.as_bytes());
-        let chunk = self.inner.disk.seal(block, BLOCK);
-        self.inner.disk.write_durably(&handle, 0, chunk).await?;
-        // Whoever waited for a checkpoint to free one need not wait any more, and nobody may ask for one again.
-        self.cause_over(OfflineCause::Checkpoint);
-        // A new file may be the half that is used: the writer prepares the next.
-        self.inner.written.notify();
-        Ok(handle)
-    }
-
-    async fn journal_handle(&self, file: JournalFile) -> DiskResult<D::File> {
-        if let Some(handle) = self.inner.state.borrow().journal.files.get(&file.number) {
-            return Ok(handle.clone());
+        if is_late {
+            self.begin_journal_late(file, first).await?;
+        } else {
+            self.begin_journal(file, first).await?;
         }
-        let name = FileName::core_dir(self.inner.core).join(file_name(file.number));
-        let handle = self.inner.disk.open(&name, Open::Existing).await?;
-        self.inner.state.borrow_mut().journal.files.insert(file.number, handle.clone());
-        Ok(handle)
+        Ok(true)
     }
 
     /// Makes a journal file ready for use: its blocks are allocated and written once, so that no

@@ -8,6 +8,7 @@
 //! | `extents` | the blocks of large batches go straight to their segments |
 //! | `blocks` | one such extent on its way |
 //! | `files` | journal files are prepared ahead and used in turn |
+//! | `header` | who waits until the header of the next file is durable |
 //! | `room` | whether another file is needed, or a checkpoint |
 //! | `relocate` | a journal file failed: its frames go to another |
 //! | `shown` | up to where readers see what other brokers have too, for the next start |
@@ -19,6 +20,7 @@ pub(super) mod extents;
 pub(super) mod files;
 pub(super) mod flight;
 pub(super) mod frame_times;
+pub(super) mod header;
 pub(super) mod relocate;
 pub(super) mod room;
 pub(super) mod shown;

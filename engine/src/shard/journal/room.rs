@@ -55,7 +55,6 @@ impl<D: Disk> Shard<D> {
         (full && last)
             || (state.journal.starved && state.frame_fits())
             || ring.lets_go_below(self.inner.durable.get())
-            || state.journal.clears_way(state.partitions.len(), self.inner.now.get().mono)
             || buggify(Site::CheckpointAtOnce)
     }
 }

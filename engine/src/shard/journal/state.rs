@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::base::{Instant, Now};
-use crate::io::Disk;
+use crate::io::{Disk, DiskError, DiskResult};
 use crate::journal::{FrameEntry, JournalFile, LogEnd, Ring, ShownTo};
 use crate::shard::journal::flight::Flight;
 use crate::shard::journal::frame_times::{FRAMES_KEPT, FrameTimes, RecentFrames};
@@ -35,14 +35,15 @@ const FLUSH_BYTES: u64 = 64 * 1024;
 /// and producers for segments. With 10,000 partitions 1,700 flushes held them for 0.2 s, on a busy disk for seconds.
 const FLUSHES_MAX: usize = 256;
 
-/// A checkpoint [clears the way](JournalState::clears_way) when one part in so many of a journal file is left: 200 ms at 20 MB/s.
-const LEFT_PARTS: u64 = 16;
-
-/// A file that is full sooner would be full before that checkpoint has ended.
-const FILLED_AFTER: Duration = Duration::from_secs(1);
-
-/// With less of a file for each partition, checkpoints cost too much to take more of them.
-const SHARE_BYTES_MIN: u64 = 4 * FLUSH_BYTES;
+/// How far the header of the active file has come.
+pub(super) enum Header<D: Disk> {
+    /// It is durable, or no frame is placed until it is.
+    Durable,
+    /// This block is written to this file, and not flushed yet.
+    Late(D::File, D::Chunk),
+    /// That flush failed: the next frame goes to another file.
+    Failed(DiskError),
+}
 
 /// Up to where readers see partitions: what is to be written down of it.
 #[derive(Default)]
@@ -68,8 +69,7 @@ pub(crate) struct JournalState<D: Disk> {
     /// When a flush of segments last had too many of them to go one by one. The next may find few, and says nothing by that.
     synced_all_at: Option<Instant>,
     pub(super) incarnation: u64,
-    /// When the active file became that.
-    pub(super) begun_at: Instant,
+    pub(super) header: Header<D>,
     pub(super) ring: Ring,
     pub(super) files: FxHashMap<u32, D::File>,
     pub(super) next_file: u32,
@@ -103,7 +103,7 @@ impl<D: Disk> JournalState<D> {
             flushed_at: None,
             synced_all_at: None,
             incarnation,
-            begun_at: Instant(0),
+            header: Header::Durable,
             ring: Ring::new(),
             files: FxHashMap::default(),
             next_file: 0,
@@ -128,13 +128,33 @@ impl<D: Disk> JournalState<D> {
         is_long_ago(self.flushed_at) && (bytes <= SHORT_FRAME_BYTES || stays)
     }
 
-    /// Whether a checkpoint is to be taken now for the sake of relaxed topics. Their frames are about to wait for the header of
-    /// the next file, and its flush for all that the device has cached of segments since the last one: 30 ms for 64 MiB.
-    pub(super) fn clears_way(&self, partitions: usize, now: Instant) -> bool {
-        let Some(file) = self.ring.active().filter(|_| self.ring.nears_end(LEFT_PARTS)) else { return false };
-        self.unflushed.bytes > file.bytes / 2
-            && now.since(self.begun_at) >= FILLED_AFTER
-            && partitions as u64 * SHARE_BYTES_MIN <= file.bytes
+    /// Whether the header of the active file is durable.
+    ///
+    /// # Errors
+    /// Why it never will be.
+    pub(super) fn has_header(&self) -> DiskResult<bool> {
+        match &self.header {
+            Header::Durable => Ok(true),
+            Header::Late(..) => Ok(false),
+            Header::Failed(error) => Err(error.clone()),
+        }
+    }
+
+    /// A header that waits for its flush: its incarnation, its file, its block.
+    pub(super) fn late_header(&self) -> Option<(u64, D::File, D::Chunk)> {
+        let Header::Late(file, block) = &self.header else { return None };
+        Some((self.incarnation, file.clone(), block.clone()))
+    }
+
+    /// That flush has ended. It says nothing if its file has failed meanwhile, and another was begun.
+    pub(super) fn settle_header(&mut self, incarnation: u64, flushed: DiskResult<()>) {
+        if incarnation != self.incarnation {
+            return;
+        }
+        if flushed.is_ok() {
+            self.ring.keep_none();
+        }
+        self.header = flushed.map_or_else(Header::Failed, |()| Header::Durable);
     }
 
     /// So many files and directories are about to be flushed. Whether to do that one by one: a sync of the file system would write

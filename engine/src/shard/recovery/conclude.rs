@@ -9,6 +9,7 @@ use super::replay::kept_aside;
 use super::state::Recovery;
 use crate::base::{CoreId, Offset, PartitionKey};
 use crate::io::{Disk, DiskResult, FileName};
+use crate::journal::next_incarnation;
 use crate::log::names::SegmentFile;
 use crate::partition::segment_writer::SegmentWriter;
 use crate::partition::stored::PartitionState;
@@ -99,6 +100,8 @@ impl<D: Disk> Recovery<D> {
         let skips = self.has_void || !self.damaged.is_empty();
         let void = if skips { self.frames_max } else { 0 };
         let next = self.sequence_max + void + 1;
+        // Frames may lie somewhere whose late header was lost: no file gets their incarnation again.
+        self.incarnation_max = next_incarnation(self.incarnation_max, 0);
         for shard in self.shards.values() {
             let mut state = shard.inner.state.borrow_mut();
             state.sequence = next;

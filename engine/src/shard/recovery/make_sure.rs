@@ -17,10 +17,7 @@ impl<D: Disk> FrameReader<D> {
     /// Writes the headers again of files that have older ones beside them: each says which frames of those are void. Where
     /// its own flush failed, they would return with the next power cut.
     pub(super) async fn renew_headers(&self) -> DiskResult<()> {
-        let doubtful = |file: &&File<D>| {
-            let (damaged, passed) = (&self.end.headers_damaged, &self.end.passed_over);
-            !damaged.contains(&file.name) && passed.iter().all(|other| other.file != file.name)
-        };
+        let doubtful = |file: &&File<D>| self.end.stood_in_for().all(|other| *other != file.name);
         let voids = self.files.iter().skip(usize::from(!self.passed_older));
         for file in voids.filter(doubtful) {
             write_again(&self.disk, &file.handle, 0, file.header.as_bytes()).await?;

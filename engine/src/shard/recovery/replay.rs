@@ -24,8 +24,8 @@ use super::replay_file::{File, Opened, PassedOver, Window, open_journal};
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, FileName, Open};
 use crate::journal::{
-    EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FrameHeader, FrameView, ScanEnd, Verdict, file_number,
-    judge,
+    EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, ScanEnd, Verdict,
+    file_number, judge, next_incarnation,
 };
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::decode_state;
@@ -113,10 +113,27 @@ pub struct ReplayEnd {
     pub(crate) has_void: bool,
     /// Files whose header does not verify: their first frame stands in for it.
     pub headers_damaged: Vec<FileName>,
+    /// The same where that is no damage: a power cut came before the flush of a late header.
+    pub(super) headers_late: Vec<FileName>,
     /// Files with something that could not be read and does not count.
     pub(crate) passed_over: Vec<PassedOver>,
     /// The highest flush mark found; whatever else proves that a frame was flushed included.
     pub(super) flush_mark: u64,
+}
+
+impl ReplayEnd {
+    /// What stood in the place of a file's header before its last use stands there still; `header` is what its first frame says.
+    fn note_lost(&mut self, file: &FileName, header: FileHeader) {
+        let may_be_late = header.was_unflushed(header.first_sequence() - 1);
+        let files = if may_be_late { &mut self.headers_late } else { &mut self.headers_damaged };
+        files.push(file.clone());
+    }
+
+    /// Files whose own header may not have been read.
+    pub(super) fn stood_in_for(&self) -> impl Iterator<Item = &FileName> {
+        let passed = self.passed_over.iter().map(|passed| &passed.file);
+        self.headers_damaged.iter().chain(&self.headers_late).chain(passed)
+    }
 }
 
 /// Walks the files of a core by incarnation, and the frames of each in order. Only `make_sure` writes; it flushes what it reads, and
@@ -170,6 +187,10 @@ impl<D: Disk> FrameReader<D> {
                     end.headers_damaged.push(entry.name.clone());
                     header
                 }
+                Opened::FrameBehindZeros(header) => {
+                    end.note_lost(&entry.name, header);
+                    header
+                }
                 Opened::FirstFrame(header) => {
                     pass("its first frame says what its header did");
                     header
@@ -189,7 +210,7 @@ impl<D: Disk> FrameReader<D> {
             // Each use has an incarnation of its own: a frame of another file's went astray.
             if files.iter().all(|f: &File<D>| f.header.incarnation() != frame.incarnation()) {
                 let file = &mut files[index];
-                end.headers_damaged.push(file.name.clone());
+                end.note_lost(&file.name, frame);
                 file.header = frame;
                 end.incarnation_max = end.incarnation_max.max(frame.incarnation());
                 end.sequence_max = end.sequence_max.max(frame.first_sequence().saturating_sub(1));
@@ -238,7 +259,7 @@ impl<D: Disk> FrameReader<D> {
     pub async fn states(&self) -> Result<Vec<PartitionState>, RecoveryError> {
         let mut newest: FxHashMap<PartitionKey, PartitionState> = FxHashMap::default();
         // Where a first frame stands in for a header, nobody says what the file may hold.
-        let stands_in = !self.end.headers_damaged.is_empty() || !self.end.passed_over.is_empty();
+        let stands_in = self.end.stood_in_for().next().is_some();
         if !stands_in && !self.files.iter().any(|file| file.header.may_hold_states()) {
             return Ok(Vec::new());
         }
@@ -356,6 +377,9 @@ impl<D: Disk> FrameReader<D> {
                 (self.position, self.expected) = (position, sequence);
                 continue;
             }
+            if let Some(next) = self.files.get(1).filter(|_| later.is_used_again && self.included.older) {
+                return Err(self.gap_before(next));
+            }
             let promised = !self.files.iter().skip(1).any(|later| later.header.was_unflushed(missing));
             let verdict = judge(ScanEnd { missing, flush_mark: later.flush_mark });
             let is_before = |at: u64| later.next.is_none_or(|(next, _)| at < next);
@@ -398,9 +422,7 @@ impl<D: Disk> FrameReader<D> {
                 }
                 // The newer checkpoint let go of the file that had it.
                 (Verdict::Damaged, None) if self.included.older && self.files.len() > 1 => {
-                    let (core, included) = (self.core, self.included.up_to);
-                    let first = self.files[1].header.first_sequence();
-                    return Err(RecoveryError::JournalGap { core, included, first });
+                    return Err(self.gap_before(&self.files[1]));
                 }
                 (Verdict::Damaged, None) => {
                     self.next_file("a later file begins before it");
@@ -415,6 +437,11 @@ impl<D: Disk> FrameReader<D> {
                 }
             }
         }
+    }
+
+    fn gap_before(&self, file: &File<D>) -> RecoveryError {
+        let (core, included, first) = (self.core, self.included.up_to, file.header.first_sequence());
+        RecoveryError::JournalGap { core, included, first }
     }
 
     /// Notes whether a frame begins where those of this file end that count. Nothing depends on what cannot be read there.
@@ -454,6 +481,9 @@ impl<D: Disk> FrameReader<D> {
         let file = self.files.front().expect("called with a file");
         let (incarnation, bytes) = (file.header.incarnation(), file.bytes);
         let (mut position, mut unreadable) = (self.position + BLOCK as u64, 0);
+        let lost = next_incarnation(self.end.incarnation_max, self.core.0);
+        let is_of_lost = |block: &[u8]| FrameHeader::peek(block).is_some_and(|h| h.incarnation() == lost);
+        later.is_used_again = is_of_lost(&self.scratch);
         while position < bytes {
             if let Some(error) = self.load(position).await? {
                 unreadable += 1;
@@ -464,6 +494,7 @@ impl<D: Disk> FrameReader<D> {
                 position += BLOCK as u64;
                 continue;
             }
+            later.is_used_again |= is_of_lost(&self.scratch);
             let header = FrameHeader::peek(&self.scratch)
                 .filter(|h| h.incarnation() == incarnation && h.sequence() >= self.expected);
             let whole =
@@ -496,6 +527,8 @@ impl<D: Disk> FrameReader<D> {
 struct Later {
     flush_mark: u64,
     any: bool,
+    /// Frames lie there whose late header a power cut took: a checkpoint had let go of this file.
+    is_used_again: bool,
     /// The next frame of this file that verifies: where, and its number.
     next: Option<(u64, u64)>,
     /// The first block that the disk cannot read: where, and what it said.

@@ -27,6 +27,8 @@ pub(crate) enum Opened {
     Used(FileHeader),
     /// Its header does not verify: its first frame names incarnation and number too.
     FrameForHeader(FileHeader),
+    /// The same where the header is zeros, as before the file's first use.
+    FrameBehindZeros(FileHeader),
     /// The same where the disk cannot read the header.
     FirstFrame(FileHeader),
     /// It holds frames of this use, and its first one is of a later use: the header of that one was lost, or the
@@ -156,9 +158,9 @@ async fn read_narrowing<D: Disk>(disk: &D, file: &D::File, at: u64) -> DiskResul
 
 /// What opens a journal file. The first frame names incarnation and number under its own checksum: it stands in
 /// for a header that does not verify, cannot be read, was lost, or is that of an earlier use (if no other file is
-/// of that use), for a frame is written only behind its durable header.
+/// of that use), for a frame is written only behind its header.
 ///
-/// That holds for a file whose latest use left no frame, too: nothing was acknowledged in it then, and what
+/// That holds for a file whose latest use left no frame, too: nothing was flushed in it then, and what
 /// stands in front is a frame of the use before, which a checkpoint covers, or zeros.
 ///
 /// # Errors
@@ -206,7 +208,7 @@ pub(crate) async fn open_journal<D: Disk>(
             if unreadable.is_some() {
                 return Ok(Opened::FirstFrame(frame));
             }
-            Ok(Opened::FrameForHeader(frame))
+            Ok(if zeros { Opened::FrameBehindZeros(frame) } else { Opened::FrameForHeader(frame) })
         }
         (None, None, None) if zeros => Ok(Opened::Unused),
         (None, None, None) => Err(RecoveryError::JournalHeader(name.clone())),
