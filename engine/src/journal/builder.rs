@@ -1,6 +1,6 @@
 //! Fills one frame while the previous one is on its way to the disk.
 
-use std::ops::DerefMut;
+use std::ops::{Deref, DerefMut, Range};
 
 use smallvec::SmallVec;
 use zerocopy::IntoBytes;
@@ -67,7 +67,7 @@ pub struct FrameBuilder<B> {
     entries_crc: u32,
     needs_flush: bool,
     extents: Vec<Extent<B>>,
-    /// Bytes of all extents.
+    /// Bytes of batches that only extents hold.
     extent_bytes: usize,
     /// Sizes of the last two frames: what both had, the next one probably has too.
     recent: [usize; 2],
@@ -173,7 +173,8 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     }
 
     /// As [`FrameBuilder::push_batch`] for a batch whose whole blocks go to its segment: they are
-    /// copied into buffers of their own, its header and its ends into the frame. The frame is flushed.
+    /// copied into buffers of their own, its header and its ends into the frame. The frame is flushed. `share` is how
+    /// many bytes its partition is expected to have in this frame: batches that follow each other join one [`Extent`].
     ///
     /// # Errors
     /// As `push_batch`.
@@ -185,6 +186,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         slot: u32,
         place: &BatchPlace,
         batch: &[u8],
+        share: usize,
         mut take: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         assert!(self.fits(batch.len(), FRAME_BYTES_MAX), "a batch of {} bytes", batch.len());
@@ -195,37 +197,35 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             batch.len(),
             place.position
         );
-        let mut buffers: SmallVec<[(B, usize); 4]> = SmallVec::new();
-        let mut left = shape.middle;
-        while left > 0 {
-            let bytes = left.min(IO_BYTES_MAX);
-            buffers.push((take(bytes).ok_or(NoMemory)?, bytes));
-            left -= bytes;
-        }
+        let joined = self.extents.iter().rposition(|extent| extent.leads_to(slot, place));
+        let (index, fresh) = (joined.unwrap_or(self.extents.len()), Extent::new(slot, place));
+        let tail_at = shape.head + shape.middle;
+        let own = joined.map_or(shape.head, |_| 0)..tail_at;
+        let extent = self.extents.get(index).unwrap_or(&fresh);
+        let more = extent.tail.len() + own.len();
+        let expected = if share > batch.len() + BLOCK { share } else { 0 };
+        let buffers = extent.buffers_for(more, expected, &mut take).ok_or(NoMemory)?;
         self.reserve(ENTRY_BYTES + shape.payload_bytes(), take)?;
 
         let (head, header) = stamped(place, batch);
-        let mut at = shape.head;
-        for (buffer, bytes) in &mut buffers {
-            copy_stamped(&head, batch, at, &mut buffer[..*bytes]);
-            at += *bytes;
-        }
-        let mut ends: SmallVec<[u8; 2 * BLOCK]> = SmallVec::new();
-        ends.resize(shape.head + shape.tail, 0);
-        let (first, last) = ends.split_at_mut(shape.head);
-        copy_stamped(&head, batch, 0, first);
-        copy_stamped(&head, batch, at, last);
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&head), &ends);
+        let stamped = [&head[..], &batch[HEADER_BYTES..]];
+        let ends = || within(&stamped, 0..shape.head).chain(within(&stamped, tail_at..batch.len()));
+        let crc = ends().fold(crc32c::crc32c(&head), crc32c::crc32c_append);
         self.put_entry(&EntryHeader::extent(place, shape.payload_bytes() as u32, crc));
         self.put(&head);
         let start = self.bytes as u32;
-        self.put(&ends);
+        ends().for_each(|part| self.put(part));
+
+        self.extents.extend(joined.is_none().then_some(fresh));
+        let extent = &mut self.extents[index];
+        extent.buffers.extend(buffers);
+        let tail_before = std::mem::replace(&mut extent.tail, self.bytes - shape.tail..self.bytes);
+        within(&self.buffers, tail_before).chain(within(&stamped, own)).for_each(|part| extent.put(part));
 
         self.needs_flush = true;
         self.extent_bytes += shape.middle;
-        let stored = Stored::Extent(self.extents.len() as u32);
+        let stored = Stored::Extent(index as u32);
         self.entries.push(FrameEntry::batch(slot, place, &header, start, batch.len(), stored));
-        self.extents.push(Extent { slot, at: place.position + shape.head as u64, buffers });
         Ok(())
     }
 
@@ -462,11 +462,11 @@ fn stamped(place: &BatchPlace, batch: &[u8]) -> ([u8; HEADER_BYTES], BatchHeader
     (head, header)
 }
 
-/// Fills `out` with the bytes of a batch from `at` on, as they are with the stamped header `head`.
-fn copy_stamped(head: &[u8; HEADER_BYTES], batch: &[u8], at: usize, out: &mut [u8]) {
-    out.copy_from_slice(&batch[at..at + out.len()]);
-    if at < HEADER_BYTES {
-        let n = out.len().min(HEADER_BYTES - at);
-        out[..n].copy_from_slice(&head[at..at + n]);
-    }
+/// A range of the bytes that lie in `parts`, one behind the other.
+fn within<P: Deref<Target = [u8]>>(parts: &[P], mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
+    parts.iter().map(move |part| {
+        let here = range.start.min(part.len())..range.end.min(part.len());
+        range = range.start - here.start..range.end - here.end;
+        &part[here]
+    })
 }

@@ -9,6 +9,14 @@
 //!                p                          p + bytes
 //! ```
 //!
+//! Batches of one frame that follow each other in a segment are written together, with the blocks that they share (*seams*). Each has
+//! its entry all the same, so a start knows no difference:
+//!
+//! ```text
+//! segment   |....hhhh|MMMMMMMM|ttthhhhh|MMMMMMMM|MMMMMMMM|tt......|
+//!                    '------------- one write ------------'
+//! ```
+//!
 //! The payload of the entry:
 //!
 //! | bytes | field |
@@ -25,11 +33,14 @@
 //! 12,288 = 3 × 4,096), a middle of 294,912 (72 blocks, up to 307,200) and a tail of 2,800. Its entry
 //! has 61 + 2,288 + 2,800 = 5,149 bytes of payload; 294,912 bytes are written once instead of twice.
 
+use std::ops::{DerefMut, Range};
+
 use smallvec::SmallVec;
 use zerocopy::IntoBytes;
 
 use super::layout::BatchPlace;
-use crate::io::BLOCK;
+use crate::base::Offset;
+use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES, crc_matches};
 
 /// How a batch lies over the blocks of its segment, in bytes. `head + middle + tail` is its length.
@@ -62,7 +73,7 @@ impl Shape {
     }
 }
 
-/// The whole blocks of one batch, to be written to its segment with the frame.
+/// The whole blocks of batches that follow each other, to be written to their segment with the frame.
 pub struct Extent<B> {
     /// The partition's slot in its shard.
     pub slot: u32,
@@ -70,6 +81,62 @@ pub struct Extent<B> {
     pub at: u64,
     /// Buffers with the bytes of each to write (a multiple of a block).
     pub buffers: SmallVec<[(B, usize); 4]>,
+    segment: Offset,
+    /// Where the frame has the tail of the last batch.
+    pub(super) tail: Range<usize>,
+}
+
+impl<B: DerefMut<Target = [u8]>> Extent<B> {
+    /// One without blocks, for the batch at `place`.
+    pub(super) fn new(slot: u32, place: &BatchPlace) -> Extent<B> {
+        let at = place.position.next_multiple_of(BLOCK as u64);
+        Extent { slot, at, buffers: SmallVec::new(), segment: place.segment, tail: 0..0 }
+    }
+
+    /// Bytes to write.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.buffers.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Whether the batch at `place` begins where its last one ends.
+    pub(super) fn leads_to(&self, slot: u32, place: &BatchPlace) -> bool {
+        (self.slot, self.segment) == (slot, place.segment)
+            && self.at + (self.bytes() + self.tail.len()) as u64 == place.position
+    }
+
+    /// The buffers that it lacks for `more` bytes, large enough for the `expected` bytes of all its batches where `take` has such:
+    /// each is a write of its own.
+    pub(super) fn buffers_for(
+        &self,
+        more: usize,
+        expected: usize,
+        mut take: impl FnMut(usize) -> Option<B>,
+    ) -> Option<SmallVec<[(B, usize); 4]>> {
+        let mut capacity: usize = self.buffers.iter().map(|(buffer, _)| buffer.len()).sum();
+        let need = self.bytes() + more;
+        // One that outgrows what was expected doubles.
+        let wanted = need.max(if need <= expected { expected } else { 2 * self.bytes() });
+        let mut buffers = SmallVec::new();
+        while capacity < need {
+            let size = |goal: usize| (goal - capacity).next_multiple_of(BLOCK).min(IO_BYTES_MAX);
+            let buffer = take(size(wanted)).or_else(|| take(size(need)))?;
+            capacity += buffer.len();
+            buffers.push((buffer, 0));
+        }
+        Some(buffers)
+    }
+
+    /// Adds bytes for which it has the buffers.
+    pub(super) fn put(&mut self, mut bytes: &[u8]) {
+        for (buffer, used) in &mut self.buffers {
+            let (now, later) = bytes.split_at(bytes.len().min(buffer.len() - *used));
+            buffer[*used..][..now.len()].copy_from_slice(now);
+            *used += now.len();
+            bytes = later;
+        }
+        assert!(bytes.is_empty(), "`buffers_for` made room");
+    }
 }
 
 /// The payload of an extent entry, read back.

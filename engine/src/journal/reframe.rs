@@ -84,8 +84,8 @@ mod tests {
         let take = |bytes: usize| Some(vec![0xEE_u8; bytes.next_multiple_of(BLOCK)]);
         let (small, large) = (batch(100), batch(50_000));
         builder.push_batch(0, &place(10, 0), &small, true, take).expect("memory");
-        builder.push_extent(1, &place(11, small.len() as u64), &large, take).expect("memory");
-        builder.push_extent(2, &place(12, 5_000), &large, take).expect("memory");
+        builder.push_extent(1, &place(11, small.len() as u64), &large, 0, take).expect("memory");
+        builder.push_extent(2, &place(12, 5_000), &large, 0, take).expect("memory");
         builder.push_log_start(0, &place(3, 0), take).expect("memory");
         let sealed = builder.seal(5, 70, 69, Vec::new());
         let frame: Vec<u8> = sealed.buffers.iter().flat_map(|(b, n)| b[..*n].to_vec()).collect();

@@ -8,6 +8,7 @@ use super::ends::Ends;
 use super::in_flight::InFlight;
 use super::probes::Probes;
 use super::segment_writer::SegmentWriter;
+use super::share::Share;
 use super::shown::Shown;
 use super::stored::PartitionState;
 use super::tail::{Tail, TailBatch};
@@ -72,9 +73,10 @@ pub(crate) struct Partition<D: Disk> {
     pub(crate) writing: bool,
     /// Whether somebody wants it to stand still.
     pub(crate) rest: Rest,
-    /// Bytes of the largest batch that came and is large enough for an extent: segments are made ready for such. 0 is
+    /// Bytes of the largest batch that came and could have been an extent: segments are made ready for such. 0 is
     /// none.
     pub(crate) extents: u32,
+    pub(crate) share: Share,
     pub(crate) dirty: bool,
     pub(crate) ripe: bool,
     /// Files that a crash left below its first segment are gone.
@@ -223,6 +225,7 @@ impl<D: Disk> Partition<D> {
             writing: false,
             rest: Rest::None,
             extents: 0,
+            share: Share::default(),
             dirty: false,
             ripe: false,
             swept: false,

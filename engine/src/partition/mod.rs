@@ -9,6 +9,7 @@
 //! | `hosted` | what an append, a commit and a flush change |
 //! | `stored` | what outlives the broker of it, beside its records |
 //! | `shown` | up to where readers saw it before a start |
+//! | `share` | how many bytes it usually has in a commit |
 //! | `tail` | its newest records in memory, and when they may go |
 //! | `in_flight` | those on their way to the disk, for replicas on other brokers |
 //! | `segment_file` | the names of a segment's files, and what holds them open |
@@ -28,6 +29,7 @@ pub(crate) mod next_write;
 pub(crate) mod probes;
 pub(crate) mod segment_file;
 pub(crate) mod segment_writer;
+pub(crate) mod share;
 pub(crate) mod shown;
 pub(crate) mod stored;
 pub(crate) mod tail;

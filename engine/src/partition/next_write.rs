@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::hosted::Partition;
 use super::segment_file::{FileKey, Handle};
+use super::tail::Held;
 use crate::base::Now;
 use crate::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Slice};
 use crate::log::names::SegmentFile;
@@ -32,7 +33,7 @@ const EXTENT_AHEAD: u64 = 16 * 1024 * 1024;
 pub(crate) struct Lane<C> {
     /// What is to be written, behind the open block.
     pub(crate) slices: Vec<Slice<C>>,
-    /// Bytes behind that which an extent has placed already …
+    /// Bytes behind that which an extent has placed already, without its seams …
     pub(crate) placed: usize,
     /// … and what follows them: the new open block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
@@ -118,20 +119,23 @@ impl<D: Disk> Partition<D> {
         let (mut bytes, mut unplaced_bytes) = (0, 0);
         for batch in self.tail.unwritten() {
             let more = batch.bytes as usize;
-            if batch.segment != base || (bytes > 0 && bytes + more > GATHER_BYTES) {
+            let goes_on = match lane.placed {
+                0 => batch.segment == base && (bytes == 0 || bytes + more <= GATHER_BYTES),
+                // Anything else is not next to what was gathered.
+                _ => batch.held == Held::Joined,
+            };
+            if !goes_on {
                 break;
             }
             bytes += more;
             lane.batches.push((batch.header(), Place { segment: base, position: batch.position }));
             let unplaced = batch.unplaced();
-            unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
-            lane.slices.extend(unplaced.first);
-            if unplaced.placed > 0 {
-                // What follows is not next to what was gathered.
-                lane.placed = unplaced.placed;
-                lane.last = unplaced.last;
-                break;
+            if lane.placed == 0 {
+                unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
+                lane.slices.extend(unplaced.first);
             }
+            lane.placed += unplaced.placed;
+            lane.last = unplaced.last;
         }
         lane.open.clear();
         lane.open.extend_from_slice(&self.segment.open);

@@ -33,6 +33,8 @@ pub(crate) enum Held {
     Whole,
     /// The whole batch; its whole blocks are in the segment.
     Extent,
+    /// The same, and so is the block that it shares with the batch before it.
+    Joined,
     /// Header, head and tail, as the entry of an extent has them: its whole blocks are in the
     /// segment, and recovery has no use for them.
     Ends,
@@ -65,7 +67,7 @@ impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
             Held::Whole => {
                 return Unplaced { first: self.slices.clone(), placed: 0, last: SmallVec::new() };
             }
-            Held::Extent => (0, shape.head + shape.middle),
+            Held::Extent | Held::Joined => (0, shape.head + shape.middle),
             Held::Ends => (HEADER_BYTES, HEADER_BYTES + shape.head),
         };
         Unplaced {

@@ -392,7 +392,7 @@ impl<D: Disk> State<D> {
             false => None,
         };
         let pushed = if extent {
-            self.frame.push_extent(slot, &place, batch, take)
+            self.frame.push_extent(slot, &place, batch, partition.share.usual(), take)
         } else {
             self.frame.push_batch(slot, &place, batch, flush, take)
         };
@@ -401,6 +401,7 @@ impl<D: Disk> State<D> {
         }
         self.health.spend_space(batch.len() as u64);
         self.stats.extents += u64::from(extent);
+        self.journal.extents += u32::from(extent);
         if large {
             self.large = Some(Large { slot, sequence, since: now.mono });
         }
@@ -412,6 +413,7 @@ impl<D: Disk> State<D> {
         let more = partition.producers.len().saturating_sub(known);
         let opened = partition.producers.open_len().saturating_sub(open);
         partition.told_in = sequence;
+        partition.share.add(sequence, batch.len() as u32);
         partition.taken.0 += batch.len() as u64;
         partition.taken.1 += u64::from(records);
         self.remember_producers(more, opened);

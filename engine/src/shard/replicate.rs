@@ -28,8 +28,7 @@ use crate::partition::assignment::Role;
 use crate::partition::in_flight::Flying;
 use crate::record::{BatchHeader, gap_batch};
 use crate::shard::health::space::Purpose;
-use crate::shard::journal::commit::batch_slices;
-use crate::shard::journal::flight::Flight;
+use crate::shard::journal::flight::{Flight, batch_slices};
 use crate::shard::reads::fetched::{Bounds, FetchError, Fetched, Reader};
 
 /// Offsets that one copy may reach over. Compaction leaves gaps of any length, and each 2^31 of them cost a follower a batch.

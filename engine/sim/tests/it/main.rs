@@ -39,6 +39,7 @@ mod replay_memory;
 mod seeds;
 mod shard;
 mod shard_edges;
+mod shares;
 mod shown;
 mod storage;
 mod transactions;

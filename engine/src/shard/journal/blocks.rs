@@ -4,8 +4,10 @@ use std::cell::{Cell, OnceCell};
 
 use smallvec::SmallVec;
 
-use crate::io::Disk;
+use crate::io::{BLOCK, Disk};
+use crate::journal::FrameEntry;
 use crate::partition::segment_file::Handle;
+use crate::partition::tail::Held;
 
 /// The blocks of one extent on their way.
 pub(crate) struct Blocks<D: Disk> {
@@ -16,7 +18,7 @@ pub(crate) struct Blocks<D: Disk> {
     /// They replace flushed bytes in place: the flush of their frame makes them durable too.
     pub(super) in_place: bool,
     pub(crate) chunks: SmallVec<[D::Chunk; 4]>,
-    /// Its segment did not take them: the batch rides whole in its frame, and is written later.
+    /// Its segment did not take them: their batches ride whole in the frame, and are written later.
     pub(crate) failed: Cell<bool>,
 }
 
@@ -27,8 +29,17 @@ impl<D: Disk> Blocks<D> {
         Some(D::File::clone(file))
     }
 
-    /// All its bytes.
-    pub(crate) fn bytes(&self) -> Vec<u8> {
-        self.chunks.iter().flat_map(|chunk| chunk.iter().copied()).collect()
+    /// Where in them the whole blocks of one of their batches begin, bytes.
+    pub(super) fn start_of(&self, entry: &FrameEntry) -> usize {
+        (entry.position.next_multiple_of(BLOCK as u64) - self.at) as usize
+    }
+
+    /// How much of one of their batches is in its segment, once their frame is durable.
+    pub(super) fn held(&self, entry: &FrameEntry) -> Held {
+        match self.start_of(entry) {
+            _ if self.failed.get() => Held::Whole,
+            0 => Held::Extent,
+            _ => Held::Joined,
+        }
     }
 }

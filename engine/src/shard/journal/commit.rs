@@ -26,11 +26,11 @@ use futures_util::future::{join, join_all};
 use smallvec::SmallVec;
 
 use super::blocks::Blocks;
-use super::flight::Flight;
+use super::flight::{Flight, batch_slices};
 use super::frame_times::FrameTimes;
 use crate::base::{Bug, Instant, Now, Site, buggify, planted};
-use crate::io::{Disk, DiskResult, Slice};
-use crate::journal::{FILE_HEADER_BYTES, FrameEntry, LogEnd, SealedFrame, Shape, Stored};
+use crate::io::{Disk, DiskResult};
+use crate::journal::{FILE_HEADER_BYTES, FrameEntry, LogEnd, SealedFrame, Stored};
 use crate::partition::tail::{Held, TailBatch};
 use crate::shard::state::{Shard, State};
 use crate::shard::transfer::{write_chunks, write_chunks_cached};
@@ -420,8 +420,8 @@ impl<D: Disk> State<D> {
             return false;
         }
         let held = match entry.stored {
-            Stored::Extent(index) if !blocks[index as usize].failed.get() => Held::Extent,
-            _ => Held::Whole,
+            Stored::Extent(index) => blocks[index as usize].held(entry),
+            Stored::Frame => Held::Whole,
         };
         partition.show(TailBatch {
             base_offset: entry.base_offset,
@@ -501,46 +501,4 @@ impl<D: Disk> State<D> {
         }
         any
     }
-}
-
-/// The bytes of one batch of a frame.
-pub(crate) fn batch_slices<D: Disk>(
-    entry: &FrameEntry,
-    chunks: &[D::Chunk],
-    blocks: &[Blocks<D>],
-) -> SmallVec<[Slice<D::Chunk>; 2]> {
-    let (start, bytes) = (entry.start as usize, entry.bytes as usize);
-    match entry.stored {
-        Stored::Frame => slices_of(chunks, start, bytes),
-        Stored::Extent(index) => {
-            let shape = Shape::of(entry.position, bytes);
-            let mut slices = slices_of(chunks, start, shape.head);
-            slices.extend(slices_of(&blocks[index as usize].chunks, 0, shape.middle));
-            slices.extend(slices_of(chunks, start + shape.head, shape.tail));
-            slices
-        }
-    }
-}
-
-/// The part `start..start + bytes` of a frame that lies in consecutive chunks.
-pub(crate) fn slices_of<C>(chunks: &[C], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
-where
-    C: Clone + std::ops::Deref<Target = [u8]>,
-{
-    let mut slices = SmallVec::new();
-    for chunk in chunks {
-        if bytes == 0 {
-            break;
-        }
-        if start >= chunk.len() {
-            start -= chunk.len();
-            continue;
-        }
-        let n = bytes.min(chunk.len() - start);
-        slices.push(Slice::new(chunk.clone(), start, n));
-        bytes -= n;
-        start = 0;
-    }
-    assert!(bytes == 0, "the frame holds its entries");
-    slices
 }

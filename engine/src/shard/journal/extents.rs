@@ -1,11 +1,11 @@
-//! Extents: the whole blocks of a large batch, written to its segment with the frame that names it.
+//! Extents: the whole blocks of a partition's share of a commit, written to its segment with the frame that names them.
 //!
 //! An extent lies above everything that the segment writer has written or will write before the
 //! batch is acknowledged, so no block has two writers. It goes only into a segment that is open, whose
 //! names are durable and whose file has the blocks: until then the batch is journaled whole. A roll
 //! waits for the batches before it, so a segment is never cut or left under an extent.
 //!
-//! | the segment's blocks there | a batch goes there from | what makes it durable |
+//! | the segment's blocks there | a share goes there from | what makes it durable |
 //! |---|---|---|
 //! | held bytes of an earlier segment, and the disk overwrites in place | [`ShardSettings::extent_bytes_min_used`] | the one flush of its frame |
 //! | were only allocated | [`ShardSettings::extent_bytes_min`] | a flush of the segment beside that of the frame |
@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 use super::blocks::Blocks;
 use crate::base::PartitionKey;
-use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use crate::journal::{BatchPlace, Extent, ExtentView, FRAME_BYTES_MAX, Shape};
 use crate::log::names::SegmentFile;
 use crate::log::segments::Place;
@@ -31,9 +31,12 @@ use crate::shard::transfer::write_chunks;
 /// How often a block that the disk cannot read is asked for.
 const READS_MAX: u32 = 5;
 
+/// Of each batch a block rides in the journal, on average. Smaller ones than this would spare too little, however many they are.
+const BATCH_BYTES_MIN: usize = 3 * BLOCK;
+
 impl<D: Disk> Partition<D> {
     /// Whether a batch at `place` goes straight to its segment. Asks for segments that can take such
-    /// batches if this one is large enough.
+    /// batches if this one is large enough, alone or with those that usually come with it.
     pub(crate) fn takes_extent(&mut self, place: Place, bytes: usize, settings: &ShardSettings) -> bool {
         let position = u64::from(place.position);
         let shape = Shape::of(position, bytes);
@@ -44,7 +47,8 @@ impl<D: Disk> Partition<D> {
             true => settings.extent_bytes_min_used,
             false => settings.extent_bytes_min,
         };
-        if shape.middle == 0 || shape.middle < bytes_min || self.settings.is_relaxed() {
+        let together = if bytes < BATCH_BYTES_MIN { 0 } else { self.share.usual().saturating_sub(BLOCK) };
+        if shape.middle == 0 || shape.middle.max(together) < bytes_min || self.settings.is_relaxed() {
             return false;
         }
         self.extents = self.extents.max(bytes as u32);
@@ -60,7 +64,7 @@ impl<D: Disk> Shard<D> {
         }
         let mut state = self.inner.state.borrow_mut();
         let place = |extent: Extent<D::Buf>| {
-            let end = extent.at + extent.buffers.iter().map(|(_, bytes)| *bytes as u64).sum::<u64>();
+            let end = extent.at + extent.bytes() as u64;
             Blocks {
                 slot: extent.slot,
                 file: OnceCell::new(),

@@ -1,11 +1,11 @@
-//! A frame on its way to the disk.
+//! A frame on its way to the disk, and where the bytes of its batches lie.
 
 use smallvec::SmallVec;
 
 use super::blocks::Blocks;
 use crate::base::Instant;
-use crate::io::Disk;
-use crate::journal::FrameEntry;
+use crate::io::{Disk, Slice};
+use crate::journal::{FrameEntry, Shape, Stored};
 
 /// A frame on its way to the disk, with all that it takes to send it again.
 pub(crate) struct Flight<D: Disk> {
@@ -23,4 +23,54 @@ impl<D: Disk> Flight<D> {
     pub(super) fn overwritten(&self) -> SmallVec<[D::File; 8]> {
         self.blocks.iter().filter_map(Blocks::overwritten).collect()
     }
+}
+
+/// The bytes of one batch of a frame.
+pub(crate) fn batch_slices<D: Disk>(
+    entry: &FrameEntry,
+    chunks: &[D::Chunk],
+    blocks: &[Blocks<D>],
+) -> SmallVec<[Slice<D::Chunk>; 2]> {
+    let (start, bytes) = (entry.start as usize, entry.bytes as usize);
+    match entry.stored {
+        Stored::Frame => slices_of(chunks, start, bytes),
+        Stored::Extent(index) => {
+            let shape = Shape::of(entry.position, bytes);
+            let mut slices = slices_of(chunks, start, shape.head);
+            slices.extend(middle_slices(entry, &blocks[index as usize]));
+            slices.extend(slices_of(chunks, start + shape.head, shape.tail));
+            slices
+        }
+    }
+}
+
+/// The whole blocks of one batch of an extent.
+pub(super) fn middle_slices<D: Disk>(
+    entry: &FrameEntry,
+    blocks: &Blocks<D>,
+) -> SmallVec<[Slice<D::Chunk>; 2]> {
+    slices_of(&blocks.chunks, blocks.start_of(entry), Shape::of(entry.position, entry.bytes as usize).middle)
+}
+
+/// The part `start..start + bytes` of a frame that lies in consecutive chunks.
+pub(crate) fn slices_of<C>(chunks: &[C], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
+where
+    C: Clone + std::ops::Deref<Target = [u8]>,
+{
+    let mut slices = SmallVec::new();
+    for chunk in chunks {
+        if bytes == 0 {
+            break;
+        }
+        if start >= chunk.len() {
+            start -= chunk.len();
+            continue;
+        }
+        let n = bytes.min(chunk.len() - start);
+        slices.push(Slice::new(chunk.clone(), start, n));
+        bytes -= n;
+        start = 0;
+    }
+    assert!(bytes == 0, "the frame holds its entries");
+    slices
 }

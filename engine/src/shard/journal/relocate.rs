@@ -17,11 +17,11 @@
 
 use std::time::Duration;
 
-use super::flight::Flight;
+use super::flight::{Flight, middle_slices};
 use super::frame_times::FrameTimes;
 use crate::base::Instant;
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
-use crate::journal::{FILE_HEADER_BYTES, file_name, reframe};
+use crate::journal::{FILE_HEADER_BYTES, Stored, file_name, reframe};
 use crate::shard::health::offline_state::OfflineCause;
 use crate::shard::state::Shard;
 
@@ -183,8 +183,15 @@ impl<D: Disk> Flight<D> {
     fn reframed(&self, incarnation: u64, flush_mark: u64) -> Vec<u8> {
         let mut frame = Vec::with_capacity(self.bytes as usize);
         self.chunks.iter().for_each(|chunk| frame.extend_from_slice(chunk));
+        let extents = self.entries.iter().filter_map(|entry| match entry.stored {
+            Stored::Extent(index) => Some((entry, &self.blocks[index as usize])),
+            Stored::Frame => None,
+        });
+        let extents: Vec<_> = extents.collect();
         reframe(&frame, incarnation, flush_mark.min(self.sequence - 1), |i| {
-            self.blocks[i].failed.get().then(|| self.blocks[i].bytes())
+            let (entry, blocks) = extents[i];
+            let middle = || middle_slices(entry, blocks).iter().flat_map(|s| s.iter().copied()).collect();
+            blocks.failed.get().then(middle)
         })
     }
 

@@ -10,6 +10,9 @@ use crate::shard::state::{Shard, State};
 /// After a journal file could not be prepared, the next try waits this long.
 const PREPARE_AGAIN: Duration = Duration::from_secs(10);
 
+/// A checkpoint is due behind so many extents, however little of the journal they take: a start writes a block for each, one after the other.
+const EXTENTS_MAX: u32 = 8192;
+
 impl<D: Disk> Shard<D> {
     /// Prepares further journal files when half of those that are there is used.
     pub(crate) async fn run_preparer(&self) {
@@ -55,6 +58,7 @@ impl<D: Disk> Shard<D> {
         (full && last)
             || (state.journal.starved && state.frame_fits())
             || ring.lets_go_below(self.inner.durable.get())
+            || state.journal.extents >= EXTENTS_MAX
             || buggify(Site::CheckpointAtOnce)
     }
 }

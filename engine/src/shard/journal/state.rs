@@ -71,6 +71,8 @@ pub(crate) struct JournalState<D: Disk> {
     pub(super) incarnation: u64,
     pub(super) header: Header<D>,
     pub(super) ring: Ring,
+    /// Entries of extents since the last checkpoint began.
+    pub(crate) extents: u32,
     pub(super) files: FxHashMap<u32, D::File>,
     pub(super) next_file: u32,
     /// The last frame that holds the state of a partition: its file must be one that may.
@@ -105,6 +107,7 @@ impl<D: Disk> JournalState<D> {
             incarnation,
             header: Header::Durable,
             ring: Ring::new(),
+            extents: 0,
             files: FxHashMap::default(),
             next_file: 0,
             last_state: 0,
@@ -213,6 +216,7 @@ impl<D: Disk> JournalState<D> {
     /// A checkpoint begins.
     pub(crate) fn mark(&mut self) {
         self.ring.mark();
+        self.extents = 0;
     }
 
     /// A checkpoint covers every frame up to `included`: files with no others are free.

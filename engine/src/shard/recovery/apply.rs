@@ -9,8 +9,8 @@ use crate::log::segments::{Applied, Place};
 use crate::partition::hosted::Partition;
 use crate::partition::tail::{Held, TailBatch};
 use crate::record::{EndMarker, HEADER_BYTES};
-use crate::shard::journal::commit::slices_of;
 use crate::shard::journal::extents::is_placed;
+use crate::shard::journal::flight::slices_of;
 
 impl<D: Disk> Recovery<D> {
     /// Whether an entry of a frame that no flush mark covers may be applied: an extent only if its

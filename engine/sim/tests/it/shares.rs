@@ -1,0 +1,136 @@
+//! Batches that are too small for an extent, and together large enough: a partition's share of a commit.
+
+use std::time::Duration;
+
+use engine::config::TopicSettings;
+use engine::io::BLOCK;
+use engine::shard::{Shard, ShardSettings, Ticket};
+use sim::{SimDisk, World};
+
+use crate::storage::{self, append, batch, fills, hosted, journals, key, produce};
+
+/// Batches in a commit, each of about 16 KiB.
+const SHARE: usize = 12;
+
+async fn open(world: &World) -> Shard<SimDisk> {
+    let hosted = hosted(1, &TopicSettings { retention_ms: None, ..TopicSettings::default() });
+    let (shard, report) = storage::open(world, 8 << 20, &hosted, journals(16 << 20)).await;
+    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0));
+    shard
+}
+
+/// Appends so many batches to one frame, each filled with its offset.
+async fn send(world: &World, shard: &Shard<SimDisk>, batches: usize) -> Ticket {
+    for _ in 0..batches {
+        let offset = shard.stats().batches as usize;
+        append(world, shard, key(0), &batch(offset as u8, 16_000 + offset * 37 % 400)).await;
+    }
+    shard.last_ticket()
+}
+
+async fn commit(world: &World, shard: &Shard<SimDisk>, batches: usize) {
+    shard.until_durable(send(world, shard, batches).await).await.expect("online");
+}
+
+/// A shard whose last share went straight to its segment.
+async fn warm(world: &World) -> Shard<SimDisk> {
+    let shard = open(world).await;
+    for _ in 0..12 {
+        commit(world, &shard, SHARE).await;
+        world.sleep(Duration::from_millis(200)).await;
+    }
+    assert!(shard.stats().extents >= SHARE as u64, "{:?}", shard.stats());
+    shard
+}
+
+/// How many batches there are, all of them whole and in order.
+async fn count(shard: &Shard<SimDisk>) -> u64 {
+    let fills = fills(shard, key(0)).await;
+    assert!(fills.iter().enumerate().all(|(offset, fill)| *fill == offset as u8), "{fills:?}");
+    fills.len() as u64
+}
+
+#[test]
+fn a_share_is_one_write_and_only_the_ends_of_its_batches_are_written_twice() {
+    const COMMITS: u64 = 20;
+    World::new(1).run(async |w| {
+        let shard = warm(&w).await;
+        let (disk, stats) = (w.counters(), shard.stats());
+        for _ in 0..COMMITS {
+            commit(&w, &shard, SHARE).await;
+            w.sleep(Duration::from_millis(200)).await;
+        }
+        let (written, taken) =
+            (w.counters().bytes_written - disk.bytes_written, shard.stats().bytes_in - stats.bytes_in);
+        assert!(written * 100 < taken * 130, "{written} bytes for {taken}");
+        // The frame, the share, the block between two shares, and now and then an index.
+        let writes = w.counters().writes - disk.writes;
+        assert!(writes < 4 * COMMITS, "{writes} writes");
+        let sent = shard.stats().batches;
+        assert_eq!(count(&shard).await, sent);
+        shard.close(w.now()).await.expect("closed");
+        assert_eq!(count(&open(&w).await).await, sent);
+    });
+}
+
+#[test]
+fn batches_that_come_alone_again_go_through_the_journal() {
+    World::new(1).run(async |w| {
+        let shard = warm(&w).await;
+        let before = shard.stats().extents;
+        for _ in 0..20 {
+            commit(&w, &shard, 1).await;
+        }
+        assert!(shard.stats().extents <= before + 3, "{before}, then {}", shard.stats().extents);
+    });
+}
+
+#[test]
+fn a_power_cut_leaves_the_beginning_of_a_share_and_all_that_was_acknowledged() {
+    let (mut whole, mut cut) = (0, 0);
+    for seed in 0..40 {
+        let world = World::new(seed);
+        let (acknowledged, sent) = world.run(async move |w| {
+            let shard = warm(&w).await;
+            send(&w, &shard, SHARE).await;
+            w.sleep(Duration::from_micros(30 * seed)).await;
+            (shard.bounds(key(0)).expect("hosted").high_watermark.0 as u64, shard.stats().batches)
+        });
+        world.crash();
+        let kept = world.run(async |w| count(&open(&w).await).await);
+        assert!(kept >= acknowledged, "seed {seed}: {kept} of {acknowledged}");
+        *(if kept == sent { &mut whole } else { &mut cut }) += 1;
+    }
+    assert!(whole > 3 && cut > 3, "{whole} whole, {cut} cut");
+}
+
+#[test]
+fn a_share_that_its_segment_does_not_take_rides_in_the_journal() {
+    let world = World::new(1);
+    let sent = world.run(async |w| {
+        let shard = warm(&w).await;
+        w.faults(|f| f.eio_writes_of = Some(".log"));
+        commit(&w, &shard, SHARE).await;
+        assert_eq!((shard.stats().journals_failed, count(&shard).await), (1, shard.stats().batches));
+        shard.stats().batches
+    });
+    world.crash();
+    world.faults(|f| f.eio_writes_of = None);
+    assert_eq!(world.run(async |w| count(&open(&w).await).await), sent);
+}
+
+#[test]
+fn many_extents_bring_a_checkpoint_in_a_journal_that_is_far_from_full() {
+    World::new(1).run(async |w| {
+        let settings = ShardSettings { extent_bytes_min: BLOCK, ..journals(256 << 20) };
+        let (shard, _) = storage::open(&w, 8 << 20, &hosted(1, &TopicSettings::default()), settings).await;
+        let (before, bytes) = (shard.stats().checkpoints, batch(1, 2 * BLOCK));
+        while shard.stats().checkpoints == before {
+            for _ in 0..20 {
+                append(&w, &shard, key(0), &bytes).await;
+            }
+            produce(&w, &shard, key(0), &bytes).await;
+        }
+        assert!((8192..12_000).contains(&shard.stats().extents), "{:?}", shard.stats());
+    });
+}
