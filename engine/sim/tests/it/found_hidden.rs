@@ -440,3 +440,22 @@ fn a_producer_whose_last_batch_a_cut_cannot_read_goes_on() {
         "it is forgotten: any may come"
     );
 }
+
+/// Before an entry that named the segment's first offset, the last one of the index was found. The closer look began behind the
+/// damage then, so that it was never listed.
+#[test]
+fn damage_is_listed_behind_an_index_entry_that_names_the_first_offset() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        for _ in 0..=SEGMENT_BATCHES {
+            produce(&w, &shard, key(0), &batch(1_000, None)).await;
+        }
+        let shard = reopen(&w, shard).await;
+        // The entries are of offsets 3 and 6.
+        flip(&w, "index", 3, 3).await;
+        flip(&w, "log", 9 * BLOCK, 1).await;
+        let read = shard.read(key(0), Offset(4), 1, true).await.map(|fetched| fetched.next);
+        let Err(FetchError::Fenced(range)) = read else { panic!("{read:?}") };
+        assert_eq!((range.first, range.end), (Offset(4), Offset(5)));
+    });
+}

@@ -224,6 +224,9 @@ impl<D: Disk> Shard<D> {
         source: &SegmentSource<D>,
         target: Offset,
     ) -> Result<Option<OffsetEntry>, FetchError> {
+        if target < source.base {
+            return Ok(None);
+        }
         let relative = u32::try_from(target.0 - source.base.0).unwrap_or(u32::MAX);
         let lookup = {
             let partition = self.hosted(source.key)?;
