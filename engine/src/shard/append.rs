@@ -414,6 +414,9 @@ impl<D: Disk> State<D> {
         let opened = partition.producers.open_len().saturating_sub(open);
         partition.told_in = sequence;
         partition.share.add(sequence, batch.len() as u32);
+        if partition.gains_by_reuse(settings) {
+            self.segments.taker = Some(partition.key);
+        }
         partition.taken.0 += batch.len() as u64;
         partition.taken.1 += u64::from(records);
         self.remember_producers(more, opened);

@@ -51,7 +51,11 @@ impl<D: Disk> Shard<D> {
     pub async fn delete(&self, key: PartitionKey) -> DiskResult<()> {
         let Some(slot) = self.take_out(key) else { return Ok(()) };
         self.until_let_go(slot).await;
-        self.delete_dir(&FileName::partition_dir(key)).await?;
+        let dir = FileName::partition_dir(key);
+        for entry in self.inner.disk.list(&dir).await? {
+            self.offer_file(key, &entry.name, entry.len).await?;
+        }
+        self.inner.disk.remove(&dir).await?;
         self.remove_topic_dir(key.topic).await
     }
 

@@ -109,6 +109,7 @@ impl<D: Disk> Shard<D> {
         self.watch_clock(now);
         self.flush_relaxed_if_due(now);
         self.write_shown(now);
+        self.end_offers(now.mono);
         {
             let mut state = self.inner.state.borrow_mut();
             state.retry_offline();

@@ -36,6 +36,7 @@ mod node;
 mod quorum;
 mod relaxed;
 mod replay_memory;
+mod reuse;
 mod seeds;
 mod shard;
 mod shard_edges;

@@ -79,14 +79,6 @@ impl<D: Disk> Shard<D> {
         out
     }
 
-    /// Segments kept for reuse are worth less than space.
-    fn drop_free_segments(&self) {
-        loop {
-            let Some((name, bytes)) = self.inner.state.borrow_mut().segments.take_free() else { return };
-            self.give_back(name, bytes);
-        }
-    }
-
     /// Bytes of the ballast that lies on the disk: core 0 has made it, the others look.
     async fn ballast_bytes(&self) -> DiskResult<u64> {
         if let Some(bytes) = self.inner.state.borrow().health.ballast {

@@ -35,6 +35,11 @@ const READS_MAX: u32 = 5;
 const BATCH_BYTES_MIN: usize = 3 * BLOCK;
 
 impl<D: Disk> Partition<D> {
+    /// Whether its shares are large enough to go straight to a file that was used before.
+    pub(crate) fn gains_by_reuse(&self, settings: &ShardSettings) -> bool {
+        self.share.usual() >= settings.extent_bytes_min_used && !self.settings.is_relaxed()
+    }
+
     /// Whether a batch at `place` goes straight to its segment. Asks for segments that can take such
     /// batches if this one is large enough, alone or with those that usually come with it.
     pub(crate) fn takes_extent(&mut self, place: Place, bytes: usize, settings: &ShardSettings) -> bool {

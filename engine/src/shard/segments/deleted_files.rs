@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::base::CoreId;
+use crate::base::{CoreId, Instant, Offset};
 use crate::io::FileName;
 
 /// Bytes given back at a time, at least; files that are no larger are removed at once.
@@ -14,11 +14,25 @@ const STEP_PART: u64 = 2048;
 /// What the files are called in the core's directory, before their number.
 const PREFIX: &str = "dead-";
 
+/// A deleted segment that is not cut yet, for a new one may have it.
+#[derive(Debug)]
+pub(super) struct Offer {
+    pub(super) name: FileName,
+    pub(super) bytes: u64,
+    /// The offset that it began with.
+    pub(super) base: Offset,
+    /// Frames up to this one may write extents to it.
+    pub(super) behind: u64,
+    pub(super) until: Instant,
+}
+
 /// The deleted files of a core, those that are cut next first.
 #[derive(Debug, Default)]
 pub(crate) struct DeletedFiles {
     pub(super) files: VecDeque<(FileName, u64)>,
     pub(super) bytes: u64,
+    /// Oldest first.
+    pub(super) offers: VecDeque<Offer>,
     number: u64,
     /// Nobody writes whom it could disturb.
     pub(super) quiet: bool,
@@ -48,6 +62,13 @@ impl DeletedFiles {
     pub(super) fn push(&mut self, name: FileName, bytes: u64) {
         self.bytes += bytes;
         self.files.push_back((name, bytes));
+    }
+
+    /// A file for the segment that begins at `base`. None that began there too: a topic that is made again and sent the same load has
+    /// batches of the same offsets at the same places, and the old ones would pass for them where a write is lost.
+    pub(super) fn take_offer(&mut self, base: Offset, durable: u64) -> Option<FileName> {
+        let at = self.offers.iter().position(|offer| offer.base != base && offer.behind <= durable)?;
+        self.offers.remove(at).map(|offer| offer.name)
     }
 
     /// The file that is cut next, its bytes, and those that stay.

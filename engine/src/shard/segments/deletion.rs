@@ -23,16 +23,21 @@ impl<D: Disk> Shard<D> {
         if bytes <= STEP && !buggify(Site::CutSmallFiles) {
             return disk.remove(name).await;
         }
-        let kept = self.inner.state.borrow_mut().segments.deleted_files.next_name(self.inner.core);
-        match disk.rename(name, &kept).await {
-            Ok(()) => {}
-            // Not even room for a name.
-            Err(error) if error.fault == DiskFault::NoSpace => return disk.remove(name).await,
-            Err(error) => return Err(error),
+        if let Some(dead) = self.take_name(name).await? {
+            self.give_back(dead, bytes);
         }
-        self.inner.state.borrow_mut().segments.deleted_files.push(kept, bytes);
-        self.inner.deleted.notify();
         Ok(())
+    }
+
+    /// Gives a file the name of a deleted one. `None` if it was removed instead.
+    pub(super) async fn take_name(&self, name: &FileName) -> DiskResult<Option<FileName>> {
+        let disk = &self.inner.disk;
+        let dead = self.inner.state.borrow_mut().segments.deleted_files.next_name(self.inner.core);
+        match disk.rename(name, &dead).await {
+            // Not even room for a name.
+            Err(error) if error.fault == DiskFault::NoSpace => disk.remove(name).await.map(|()| None),
+            renamed => renamed.map(|()| Some(dead)),
+        }
     }
 
     /// Deletes a file of the core's directory that nobody opens any more, under the name that it has.

@@ -9,6 +9,7 @@
 //! | `opening` | opens them |
 //! | `new_names` | which names are not durable yet |
 //! | `retention` | which segments are too old or too many |
+//! | `reuse` | which files of deleted segments are kept, and which new segment gets one |
 //! | `delete_records` | a client raises the log start (DeleteRecords) |
 //! | `deleted_files` | the deleted files whose bytes are still there |
 //! | `deletion` | deletes files: their names at once, their bytes slowly |
@@ -20,6 +21,7 @@ pub(super) mod new_names;
 pub(super) mod open_files;
 pub(super) mod opening;
 pub(super) mod retention;
+pub(super) mod reuse;
 pub(super) mod schedule;
 pub(super) mod state;
 pub(super) mod writer;

@@ -10,13 +10,6 @@ use crate::shard::append::FRAME_BYTES_TARGET;
 use crate::shard::state::{Shard, State};
 use crate::shard::ticket::Ticket;
 
-/// Segment files kept for reuse per core, where its partitions are no more than these …
-const FREE_SEGMENTS: usize = 4;
-
-/// … and the part of the free space, one in so many, that those of all cores together may take. A file whose blocks were
-/// written before takes appends without converting extents, and large batches without a flush of its own.
-const FREE_SEGMENTS_PART: u64 = 8;
-
 impl<D: Disk> Shard<D> {
     /// Applies `retention.ms` and `retention.bytes` to every partition. Call it every
     /// `log.retention.check.interval.ms`.
@@ -221,31 +214,6 @@ impl<D: Disk> Shard<D> {
         }
         self.inner.disk.sync_dir(&dir).await
     }
-
-    /// Takes a segment's file out of its partition: into the free pool, or away. Whether it is kept, under a
-    /// name that is yet to be made durable. A file with a write under way is never used again: the write would
-    /// land in what another partition has there.
-    async fn retire(&self, name: &FileName, bytes: u64) -> DiskResult<bool> {
-        let keep = {
-            let mut state = self.inner.state.borrow_mut();
-            let room = !state.segments.unanswered.remove(name)
-                && state.segments.free_segments.len() < state.by_key.len().max(FREE_SEGMENTS)
-                && state.segments.free_bytes + bytes <= state.health.spare_space() / FREE_SEGMENTS_PART
-                && (bytes >= self.inner.settings.reuse_bytes_min || buggify(Site::KeepSmallFiles))
-                && !state.health.is_tight_of_space();
-            room.then(|| {
-                state.segments.next_free += 1;
-                FileName::core_dir(self.inner.core).join(format_args!("free-{:08}", state.segments.next_free))
-            })
-        };
-        let Some(free) = keep else {
-            self.delete_file(name, bytes).await?;
-            return Ok(false);
-        };
-        self.inner.disk.rename(name, &free).await?;
-        self.inner.state.borrow_mut().segments.add_free(free, bytes, 0);
-        Ok(true)
-    }
 }
 
 impl<D: Disk> State<D> {
@@ -282,6 +250,7 @@ impl<D: Disk> State<D> {
     pub(crate) fn note_unanswered(&mut self, error: &DiskError) {
         if error.fault == DiskFault::Timeout && error.op != DiskOp::Flush {
             self.segments.unanswered.insert(error.file.clone());
+            self.segments.any_unanswered = true;
         }
     }
 

@@ -31,6 +31,10 @@ pub(crate) struct SegmentsState<D: Disk> {
     pub(super) next_free: u64,
     /// Segment files of which an operation has no answer.
     pub(crate) unanswered: FxHashSet<FileName>,
+    /// There was such an operation since the start.
+    pub(super) any_unanswered: bool,
+    /// The partition that last appended so much at a time that it would gain by a used file.
+    pub(crate) taker: Option<PartitionKey>,
     /// Deleted files whose space is not given back yet.
     pub(super) deleted_files: DeletedFiles,
     /// The last failure of a segment.
@@ -57,6 +61,8 @@ impl<D: Disk> SegmentsState<D> {
             free_bytes: 0,
             next_free: 0,
             unanswered: FxHashSet::default(),
+            any_unanswered: false,
+            taker: None,
             deleted_files: DeletedFiles::default(),
             error: None,
             any_offline: false,
@@ -112,7 +118,14 @@ impl<D: Disk> SegmentsState<D> {
         stats.files_opened = self.handles.opened;
         stats.files_closed = self.handles.closed;
         stats.deleted_bytes = self.deleted_files.bytes();
-        stats.reusable_bytes = self.free_bytes;
+        stats.reusable_bytes = self.reusable().1;
+    }
+
+    /// Files that are kept for new segments, and their bytes.
+    pub(super) fn reusable(&self) -> (usize, u64) {
+        let offers = &self.deleted_files.offers;
+        let offered: u64 = offers.iter().map(|offer| offer.bytes).sum();
+        (self.free_segments.len() + offers.len(), self.free_bytes + offered)
     }
 
     /// A file was created or renamed, wherever.

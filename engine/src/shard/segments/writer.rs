@@ -229,7 +229,7 @@ impl<D: Disk> Shard<D> {
             // No checkpoint names the segment before it has synced the names: see `finish_checkpoint`.
             self.inner.disk.add_dir(&FileName::partition_dir(key.partition)).await?;
         }
-        let reused = !opened && !written && self.reuse_segment(&key.name()).await?;
+        let reused = !opened && !written && self.reuse_segment(key).await?;
         let file = self.file_to_write(key).await?;
         let bytes = if opened { 0 } else { self.inner.disk.len(&file).await? };
         let in_place = match reused {
@@ -264,20 +264,6 @@ impl<D: Disk> Shard<D> {
             partition.segment.named = true;
         }
         Ok(())
-    }
-
-    /// Gives a new segment a file from the free pool, if there is one and it has none yet. Whether it did.
-    async fn reuse_segment(&self, name: &FileName) -> DiskResult<bool> {
-        if buggify(Site::FreePoolEmpty) {
-            return Ok(false);
-        }
-        let Some(free) = self.inner.state.borrow_mut().segments.take_free() else { return Ok(false) };
-        let dir = name.parent().expect("a segment lies in its partition's directory");
-        if self.inner.disk.list(&dir).await?.iter().any(|e| e.name == *name) {
-            self.inner.state.borrow_mut().segments.add_free(free.0, free.1, 0);
-            return Ok(false);
-        }
-        self.inner.disk.rename(&free.0, name).await.map(|()| true)
     }
 
     /// Writes the open block and the gathered batches in full blocks; what is left, or follows the
