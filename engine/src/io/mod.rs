@@ -321,6 +321,10 @@ pub trait Disk: Clone + 'static {
 
     /// Renames a file or directory within the tree, replacing a file of that name.
     async fn rename(&self, from: &FileName, to: &FileName) -> DiskResult<()>;
+    /// As `rename`, to a name that is free now. Where it may be carried out after its time-out, it replaces nothing that has come since.
+    async fn rename_to_new(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
+        self.rename(from, to).await
+    }
     /// Removes a file, or a directory with all it holds. Removing what is not there succeeds.
     async fn remove(&self, name: &FileName) -> DiskResult<()>;
     /// Creates a directory and its missing parents and makes all their names durable.

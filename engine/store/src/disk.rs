@@ -475,6 +475,12 @@ impl Disk for RingDisk {
         self.run_step(Step::renames(from, to), DiskOp::Rename, from, rename).await
     }
 
+    async fn rename_to_new(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
+        let (old, new) = (self.path(from), self.path(to));
+        let rename = move || names::rename_to_new(&old, &new);
+        self.run_step(Step::renames(from, to), DiskOp::Rename, from, rename).await
+    }
+
     async fn remove(&self, name: &FileName) -> DiskResult<()> {
         let path = self.path(name);
         self.run_blocking(DiskOp::Remove, name, move || names::remove(&path)).await

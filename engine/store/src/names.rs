@@ -8,7 +8,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use engine::io::{DirEntry, DiskSpace, FileName, Open};
-use rustix::io::ReadWriteFlags;
+use rustix::fs::{CWD, RenameFlags};
+use rustix::io::{Errno, ReadWriteFlags};
 
 /// Opens a file for direct transfers, or for usual ones where the file system lies in memory.
 pub(crate) fn open(path: &Path, how: Open) -> io::Result<OwnedFd> {
@@ -52,6 +53,14 @@ pub(crate) fn write_durably(file: impl AsFd, at: u64, bytes: &[u8]) -> io::Resul
 /// Renames within one file system.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
+}
+
+/// The same, and fails if the name is taken, on file systems that can tell.
+pub(crate) fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
+    match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        Err(Errno::INVAL) => rename(from, to),
+        renamed => Ok(renamed?),
+    }
 }
 
 /// Removes a file or a whole directory; what is not there is removed already.
@@ -177,4 +186,20 @@ pub(crate) fn sync_all(root: impl AsFd, witness: impl AsFd) -> io::Result<()> {
     rustix::fs::syncfs(root)?;
     rustix::fs::fdatasync(witness)?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kept_file_whose_rename_comes_late_replaces_no_segment() {
+        let dir = tempfile::tempdir().unwrap();
+        let [kept, segment, free] = ["kept", "segment", "free"].map(|name| dir.path().join(name));
+        fs::write(&kept, "old").unwrap();
+        fs::write(&segment, "acknowledged").unwrap();
+        assert_eq!(rename_to_new(&kept, &segment).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        rename_to_new(&kept, &free).unwrap();
+        assert_eq!([segment, free].map(|path| fs::read_to_string(path).unwrap()), ["acknowledged", "old"]);
+    }
 }

@@ -165,7 +165,8 @@ impl<D: Disk> Shard<D> {
             at += len as u64;
         }
         if !active && patch.rest.is_none() && self.inner.disk.len(source.file()?).await? > source.end {
-            self.inner.disk.truncate(source.file()?, source.end).await?;
+            let cut = self.inner.disk.truncate(source.file()?, source.end).await;
+            cut.inspect_err(|error| self.inner.state.borrow_mut().note_unanswered(error))?;
         }
         if let Err(error) = self.inner.disk.flush(source.file()?).await {
             if active {

@@ -97,7 +97,8 @@ impl<D: Disk> Shard<D> {
             return Ok(false);
         }
         let Some(kept) = self.take_kept(key) else { return Ok(false) };
-        disk.rename(&kept, &name).await.map(|()| true)
+        // One without an answer may still be carried out, when the next try has made the segment.
+        disk.rename_to_new(&kept, &name).await.map(|()| true)
     }
 
     fn take_kept(&self, key: FileKey) -> Option<FileName> {
