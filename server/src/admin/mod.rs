@@ -60,6 +60,7 @@ pub fn listen(addr: SocketAddr, keys: Option<Arc<Live>>, board: Arc<Board>) -> s
 }
 
 fn metrics(board: &Board) -> String {
+    // Read before the wait: a report holds these against `/histograms`, and asks for both when its window ends.
     let (reports, answers) = (board.read(), board.ask());
     let mut page = page::render(&reports);
     lag_page::render(&mut page, answers.iter().map(|answer| &answer.lag), clocks::now().wall.0);

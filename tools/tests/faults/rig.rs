@@ -24,7 +24,7 @@ pub(crate) enum Fault {
     Hang,
     /// Each write takes this many milliseconds.
     Slow(u32),
-    /// What was not flushed is lost when the power goes.
+    /// What was not flushed is lost when the power goes. It can hang too.
     PowerLoss,
 }
 
@@ -74,7 +74,7 @@ impl Rig {
         let nbdkit = Command::new("nbdkit")
             .args(["-f", "-U"])
             .arg(&socket)
-            .arg(format!("--filter={}", fault.filter()))
+            .args(fault.filters().iter().map(|filter| format!("--filter={filter}")))
             .arg("file")
             .arg(&image)
             .args(rig.filter_settings())
@@ -118,7 +118,7 @@ impl Rig {
             ],
             Fault::Hang => vec![file("pause-control", "pause")],
             Fault::Slow(ms) => vec![format!("wdelay={ms}ms")],
-            Fault::PowerLoss => vec!["cache=writeback".to_owned()],
+            Fault::PowerLoss => vec![file("pause-control", "pause"), "cache=writeback".to_owned()],
         }
     }
 
@@ -182,12 +182,12 @@ impl Rig {
 }
 
 impl Fault {
-    fn filter(self) -> &'static str {
+    fn filters(self) -> &'static [&'static str] {
         match self {
-            Fault::Errors => "error",
-            Fault::Hang => "pause",
-            Fault::Slow(_) => "delay",
-            Fault::PowerLoss => "cache",
+            Fault::Errors => &["error"],
+            Fault::Hang => &["pause"],
+            Fault::Slow(_) => &["delay"],
+            Fault::PowerLoss => &["pause", "cache"],
         }
     }
 }

@@ -118,7 +118,7 @@ fn a_slow_disk_is_served_and_not_called_broken() {
     for i in 0..30_u8 {
         assert_eq!(client.produce("t", i32::from(i % 2), -1, &batch(&[&[i]])).0, ErrorCode::None);
     }
-    assert_eq!(process.metric("ringlog_offline") + process.metric("ringlog_journals_failed"), 0);
+    assert_eq!(process.counted("ringlog_offline") + process.metric("ringlog_journals_failed"), 0);
     process.kill();
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     for partition in [0, 1] {
@@ -214,17 +214,22 @@ fn a_power_cut_loses_nothing_of_batches_that_went_to_their_segment_together() {
     let value = |offset: i64| vec![offset as u8; 16_000];
     let (mut end, mut straight) = (0, 0);
     while straight < TOGETHER as u64 / 2 {
-        assert!(end < 100 * TOGETHER, "no commit had enough of them");
+        assert!(end < 20 * TOGETHER, "no commit had enough of them");
         let before = process.metric("ringlog_extents");
         let frame = |offset| client.produce_frame(9, "t", 0, -1, &batch(&[&value(offset)]));
         let frames: Vec<Vec<u8>> = (end..end + TOGETHER).map(frame).collect();
+        // A commit holds what came during the one before. This way its size does not depend on how fast the disk is.
+        let hang = rig.hang();
         client.send_bytes(&frames.concat());
+        until("all are appended", || process.metric("ringlog_records_appended") == (end + TOGETHER) as u64);
+        // Before the answers, so that no later flush comes between the last of them and the cut.
+        straight = process.metric("ringlog_extents") - before;
+        drop(hang);
         for _ in &frames {
             let answer = client.try_receive(ApiKey::Produce, 9).expect("an answer");
             assert_eq!(produced(9, answer), (ErrorCode::None, end));
             end += 1;
         }
-        straight = process.metric("ringlog_extents") - before;
     }
     rig.cut_power();
     process.kill();
