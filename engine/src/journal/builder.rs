@@ -11,7 +11,7 @@ use super::layout::{
     BatchPlace, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, FrameHeader,
 };
 use super::shown::ShownTo;
-use crate::base::Offset;
+use crate::base::{Bug, Offset, planted};
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES};
 
@@ -220,6 +220,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         let extent = &mut self.extents[index];
         extent.buffers.extend(buffers);
         let tail_before = std::mem::replace(&mut extent.tail, self.bytes - shape.tail..self.bytes);
+        let tail_before = if planted(Bug::SpoilSeam) { 0..tail_before.len() } else { tail_before };
         within(&self.buffers, tail_before).chain(within(&stamped, own)).for_each(|part| extent.put(part));
 
         self.needs_flush = true;
