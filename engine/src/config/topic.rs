@@ -80,7 +80,7 @@ pub struct TopicSettings {
     pub min_insync_replicas: u16,
     /// A replica that is not in sync may lead where nobody else can (`unclean.leader.election.enable`).
     pub elects_unclean: bool,
-    /// How long a deleted segment's file stays, ms.
+    /// How long a file that compaction or the topic's deletion gives back may wait for reuse, ms.
     pub file_delete_delay_ms: u64,
     /// How long a tombstone stays after the first compaction that met it, ms.
     pub delete_retention_ms: u64,

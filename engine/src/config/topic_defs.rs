@@ -87,7 +87,8 @@ pub const DEFS: &[Def] = &[
         "file.delete.delay.ms",
         LONG,
         Some("60000"),
-        "How long a deleted segment's file stays before its space is given back.",
+        "How long a file that compaction or the topic's deletion gives back may wait for a new segment to take it; above a \
+         minute it counts as one. It has no effect on the files that retention gives back.",
     )
     .synonyms(&[named("log.segment.delete.delay.ms")]),
     Def::new(

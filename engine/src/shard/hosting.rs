@@ -49,11 +49,12 @@ impl<D: Disk> Shard<D> {
     /// The disk's. The partition is gone from memory all the same, and recovery hosts only what
     /// the metadata names.
     pub async fn delete(&self, key: PartitionKey) -> DiskResult<()> {
+        let time = self.offer_time(key);
         let Some(slot) = self.take_out(key) else { return Ok(()) };
         self.until_let_go(slot).await;
         let dir = FileName::partition_dir(key);
         for entry in self.inner.disk.list(&dir).await? {
-            self.offer_file(key, &entry.name, entry.len).await?;
+            self.offer_file(key, &entry.name, entry.len, time).await?;
         }
         self.inner.disk.remove(&dir).await?;
         self.remove_topic_dir(key.topic).await

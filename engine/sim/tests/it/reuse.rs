@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use engine::base::{PartitionKey, TopicId};
 use engine::config::{CleanerSettings, Cleanup, TopicSettings};
+use engine::io::DiskOp;
 use engine::shard::{Shard, ShardSettings};
 use sim::{SimDisk, World};
 
@@ -123,4 +124,40 @@ fn what_compaction_has_replaced_serves_others_unless_its_topic_has_a_time_limit(
             assert!(fills(&shard, key(0)).await.into_iter().eq(0..44));
         });
     }
+}
+
+#[test]
+fn a_deleted_topic_is_kept_no_longer_than_its_own_settings_allow() {
+    let delayed = |file_delete_delay_ms| TopicSettings { file_delete_delay_ms, ..topic() };
+    let limited = TopicSettings { max_compaction_lag_ms: u64::MAX / 4, ..topic() };
+    for (settings, seconds) in
+        [(delayed(0), 0), (delayed(5000), 5), (delayed(u64::MAX / 2), 60), (limited, 0)]
+    {
+        World::new(1).run(async move |w| {
+            let shard = open(&w, journals(4 << 20)).await;
+            fill_old(&w, &shard, &settings).await;
+            send(&w, &shard, 0..10).await;
+            shard.delete(OLD).await.expect("deleted");
+            w.sleep(Duration::from_secs(seconds).saturating_sub(10 * REST)).await;
+            assert_eq!(shard.stats().reusable_bytes > 0, seconds > 0, "{seconds} s");
+            w.sleep(20 * REST).await;
+            assert!(!has_dead_file(&w), "{seconds} s");
+        });
+    }
+}
+
+#[test]
+fn a_kept_file_that_cannot_be_renamed_gives_its_space_back() {
+    World::new(1).run(async |w| {
+        let shard = after_a_deletion(&w, 10).await;
+        send(&w, &shard, 10..23).await;
+        w.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Rename]));
+        for fill in (23..30).take_while(|_| shard.stats().segment_errors == 0) {
+            send(&w, &shard, fill..fill + 1).await;
+        }
+        assert!(shard.stats().segment_errors > 0, "no rename failed");
+        w.faults(|f| f.eio_ppm = 0);
+        w.sleep(Duration::from_secs(65)).await;
+        assert!(!has_dead_file(&w));
+    });
 }

@@ -230,7 +230,7 @@ impl<D: Disk> Shard<D> {
         let dir = FileName::partition_dir(swap.key);
         for entry in self.inner.disk.list(&dir).await? {
             if entry.name.base().ends_with(DELETED_SUFFIX) {
-                self.offer_file(swap.key, &entry.name, entry.len).await?;
+                self.offer_file(swap.key, &entry.name, entry.len, self.offer_time(swap.key)).await?;
             }
         }
         sync_if_there(&self.inner.disk, &dir).await

@@ -31,7 +31,7 @@ pub(super) struct Offer {
 pub(crate) struct DeletedFiles {
     pub(super) files: VecDeque<(FileName, u64)>,
     pub(super) bytes: u64,
-    /// Oldest first.
+    /// Those that end first, first.
     pub(super) offers: VecDeque<Offer>,
     number: u64,
     /// Nobody writes whom it could disturb.
@@ -64,11 +64,15 @@ impl DeletedFiles {
         self.files.push_back((name, bytes));
     }
 
-    /// A file for the segment that begins at `base`. None that began there too: a topic that is made again and sent the same load has
+    pub(super) fn offer(&mut self, offer: Offer) {
+        self.offers.insert(self.offers.partition_point(|other| other.until <= offer.until), offer);
+    }
+
+    /// A file for the segment that begins at `base`, and its bytes. None that began there too: a topic that is made again and sent the same load has
     /// batches of the same offsets at the same places, and the old ones would pass for them where a write is lost.
-    pub(super) fn take_offer(&mut self, base: Offset, durable: u64) -> Option<FileName> {
+    pub(super) fn take_offer(&mut self, base: Offset, durable: u64) -> Option<(FileName, u64)> {
         let at = self.offers.iter().position(|offer| offer.base != base && offer.behind <= durable)?;
-        self.offers.remove(at).map(|offer| offer.name)
+        self.offers.remove(at).map(|offer| (offer.name, offer.bytes))
     }
 
     /// The file that is cut next, its bytes, and those that stay.

@@ -4,7 +4,7 @@
 //! | a file that is given back by | is kept | goes to |
 //! |---|---|---|
 //! | retention, DeleteRecords | as `free-<number>`, through restarts | any partition |
-//! | compaction, a deleted topic | as `dead-<number>` and for a minute, while another partition would gain by it: whoever deletes wants the space, or the bytes gone | such a one |
+//! | compaction, a deleted topic | as `dead-<number>` and for `file.delete.delay.ms`, a minute at most, while another partition would gain by it: whoever deletes wants the space, or the bytes gone | such a one |
 //!
 //! What a file held stays behind the end of its new segment until that is closed.
 //!
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::deleted_files::Offer;
 use crate::base::{Instant, PartitionKey, Site, buggify};
-use crate::io::{Disk, DiskResult, FileName};
+use crate::io::{Disk, DiskFault, DiskResult, FileName};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::partition::segment_file::FileKey;
 use crate::shard::state::Shard;
@@ -26,7 +26,7 @@ const FREE_SEGMENTS: usize = 4;
 const FREE_SEGMENTS_PART: u64 = 8;
 
 /// As long as Kafka keeps a deleted file by default (`file.delete.delay.ms`).
-const OFFERED_FOR: Duration = Duration::from_secs(60);
+const OFFERED_FOR_MAX: Duration = Duration::from_secs(60);
 
 impl<D: Disk> Shard<D> {
     /// Takes a segment's file out of its partition: into the free pool, or away. Whether it is kept, under a
@@ -47,10 +47,25 @@ impl<D: Disk> Shard<D> {
         Ok(true)
     }
 
-    /// As [`Shard::delete_file`] for a file of a partition that was compacted or deleted. A segment is offered to others first.
-    pub(crate) async fn offer_file(&self, of: PartitionKey, name: &FileName, bytes: u64) -> DiskResult<()> {
+    /// How long the segments that a partition gives back may wait for another. Zero for one that is not hosted.
+    pub(crate) fn offer_time(&self, of: PartitionKey) -> Duration {
+        let state = self.inner.state.borrow();
+        // Who sets that has promised somebody when a record is gone.
+        let partition = state.by_key(of).filter(|p| p.settings.max_compaction_lag_ms == u64::MAX);
+        Duration::from_millis(partition.map_or(0, |p| p.settings.file_delete_delay_ms)).min(OFFERED_FOR_MAX)
+    }
+
+    /// As [`Shard::delete_file`] for a file of a partition that was compacted or deleted. A segment is offered to others first, for `time`.
+    pub(crate) async fn offer_file(
+        &self,
+        of: PartitionKey,
+        name: &FileName,
+        bytes: u64,
+        time: Duration,
+    ) -> DiskResult<()> {
+        let is_offered = || !time.is_zero() && self.has_taker(of) && self.has_room_to_keep(bytes);
         let base = match SegmentFile::parse(name.base().trim_end_matches(DELETED_SUFFIX)) {
-            Some((base, SegmentFile::Log)) if self.may_offer(of) && self.has_room_to_keep(bytes) => base,
+            Some((base, SegmentFile::Log)) if is_offered() => base,
             _ => return self.delete_file(name, bytes).await,
         };
         let disk = &self.inner.disk;
@@ -59,23 +74,20 @@ impl<D: Disk> Shard<D> {
         for dir in [FileName::core_dir(self.inner.core), FileName::partition_dir(of)] {
             disk.sync_dir(&dir).await.inspect_err(|_| self.give_back(dead.clone(), bytes))?;
         }
-        let (behind, until) = (self.last_ticket().0, self.inner.now.get().mono.after(OFFERED_FOR));
+        let (behind, until) = (self.last_ticket().0, self.inner.now.get().mono.after(time));
         let offer = Offer { name: dead, bytes, base, behind, until };
-        self.inner.state.borrow_mut().segments.deleted_files.offers.push_back(offer);
+        self.inner.state.borrow_mut().segments.deleted_files.offer(offer);
         Ok(())
     }
 
-    fn may_offer(&self, of: PartitionKey) -> bool {
+    fn has_taker(&self, of: PartitionKey) -> bool {
         let state = self.inner.state.borrow();
         let taker = state
             .segments
             .taker
             .filter(|taker| state.by_key(*taker).is_some() && !state.segments.any_unanswered);
-        taker.is_some_and(|taker| match state.by_key(of) {
-            // Who sets that has promised somebody when a record is gone.
-            Some(compacted) => compacted.settings.max_compaction_lag_ms == u64::MAX,
-            None => taker.topic != of.topic,
-        })
+        // The other partitions of a deleted topic go too.
+        taker.is_some_and(|taker| state.by_key(of).is_some() || taker.topic != of.topic)
     }
 
     fn has_room_to_keep(&self, bytes: u64) -> bool {
@@ -96,12 +108,17 @@ impl<D: Disk> Shard<D> {
         if disk.list(&FileName::partition_dir(key.partition)).await?.iter().any(|e| e.name == name) {
             return Ok(false);
         }
-        let Some(kept) = self.take_kept(key) else { return Ok(false) };
+        let Some((kept, bytes)) = self.take_kept(key) else { return Ok(false) };
         // One without an answer may still be carried out, when the next try has made the segment.
-        disk.rename_to_new(&kept, &name).await.map(|()| true)
+        let renamed = disk.rename_to_new(&kept, &name).await;
+        // So that file is left for the next start: it might be cut under its new name.
+        if renamed.as_ref().is_err_and(|error| error.fault != DiskFault::Timeout) {
+            self.give_back(kept, bytes);
+        }
+        renamed.map(|()| true)
     }
 
-    fn take_kept(&self, key: FileKey) -> Option<FileName> {
+    fn take_kept(&self, key: FileKey) -> Option<(FileName, u64)> {
         let mut state = self.inner.state.borrow_mut();
         let gains = state.by_key(key.partition)?.gains_by_reuse(&self.inner.settings);
         let segments = &mut state.segments;
@@ -112,7 +129,7 @@ impl<D: Disk> Shard<D> {
         {
             return Some(offer);
         }
-        segments.take_free().map(|(name, _)| name)
+        segments.take_free()
     }
 
     /// Deletes the files that were offered until `now`.
