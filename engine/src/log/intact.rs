@@ -3,15 +3,16 @@
 //! A batch's own checksum covers everything behind its first 21 bytes. What lies before, and whose batch
 //! it is, is held against what the log knows without its segments: offsets lie back to back from the
 //! segment's base on, and the leader epoch of each offset is in the checkpoint. So bytes of another
-//! place, another time or another partition pass only if they are a batch of the same offsets, length
+//! place, another time or another partition pass only if they are a batch of the same position, offset
 //! and epoch.
 
 use std::ops::Deref;
 
 use super::damage::Cause;
 use super::epochs::LeaderEpochs;
-use super::scan::{Step, Walk};
+use super::scan::{Damaged, Found, Step, Walk};
 use crate::base::{Bug, Offset, planted};
+use crate::io::BLOCK;
 use crate::record::{BatchHeader, CRC_FROM};
 
 /// What the log knows of the batches that it expects.
@@ -84,10 +85,8 @@ pub fn check<S: Deref<Target = [u8]>>(
             return checked;
         }
         let due = Expectation { next: checked.next, ..expectation };
-        let flaw = header_flaw(&found.header, due).or_else(|| {
-            let crc = crc_of(slices, checked.bytes + CRC_FROM, found.bytes - CRC_FROM);
-            (crc != found.header.crc() && !planted(Bug::ReadUnchecked)).then_some(Cause::Checksum)
-        });
+        let flaw = header_flaw(&found.header, due)
+            .or_else(|| (!crc_holds(slices, checked.bytes, &found)).then_some(Cause::Checksum));
         if let Some(cause) = flaw {
             checked.stop = Stop::Flaw(cause);
             return checked;
@@ -98,6 +97,25 @@ pub fn check<S: Deref<Target = [u8]>>(
     checked
 }
 
+/// Checks the batch that reaches into the block where another was `found`, if the walk over `slices` from `position` on has passed one.
+/// A block of another partition may have a whole batch just where one is due; the end of the one before gives it away.
+///
+/// # Errors
+/// [`Damaged`] at that batch, if its checksum fails.
+pub fn check_way_in<S: Deref<Target = [u8]>>(slices: &[S], position: u64, found: u64) -> Result<(), Damaged> {
+    let block = found - found % BLOCK as u64;
+    let mut walk = Walk::new(slices, position, found, Offset::ZERO);
+    while let Step::Batch(passed) = walk.next()?
+        && passed.position < block
+    {
+        let start = (passed.position - position) as usize;
+        if passed.position + passed.bytes as u64 > block && !crc_holds(slices, start, &passed) {
+            return Err(Damaged { position: passed.position });
+        }
+    }
+    Ok(())
+}
+
 /// What is wrong with a header at the place of the expectation: it says nothing of the batch's bytes.
 #[must_use]
 pub fn header_flaw(header: &BatchHeader, expectation: Expectation<'_>) -> Option<Cause> {
@@ -106,6 +124,12 @@ pub fn header_flaw(header: &BatchHeader, expectation: Expectation<'_>) -> Option
     // An epoch that was forgotten, with retention or for their number, is not judged.
     let epoch = expectation.epochs.epoch_of(base).is_none_or(|epoch| epoch == header.leader_epoch());
     (!begins || !epoch || header.last_offset() >= expectation.below).then_some(Cause::Misplaced)
+}
+
+/// Whether a batch that begins at `start` of the slices has the checksum that it says.
+fn crc_holds<S: Deref<Target = [u8]>>(slices: &[S], start: usize, batch: &Found) -> bool {
+    crc_of(slices, start + CRC_FROM, batch.bytes - CRC_FROM) == batch.header.crc()
+        || planted(Bug::ReadUnchecked)
 }
 
 /// The CRC-32C of the part `start..start + bytes` of what lies in consecutive slices.

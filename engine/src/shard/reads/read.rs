@@ -10,6 +10,7 @@ use super::source::SegmentSource;
 use crate::base::{Offset, PartitionKey, Site, buggify};
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Slice};
 use crate::log::index::AbortedTxn;
+use crate::log::intact;
 use crate::log::scan::{self, Budget, Damaged, Due, Located, Walk};
 use crate::partition::cursors::Cursor;
 use crate::partition::hosted::{Partition, SwapState};
@@ -416,7 +417,10 @@ impl<D: Disk> Shard<D> {
             let ReadRange { slices, cut } = self.read_some(source, position, want).await?;
             let walk = Walk::new(&slices, position, source.end, source.base);
             match (scan::locate(walk, due, gaps, target)?, cut) {
-                (Located::At(found), _) => return Ok((found.position, found.header.base_offset())),
+                (Located::At(found), _) => {
+                    intact::check_way_in(&slices, position, found.position)?;
+                    return Ok((found.position, found.header.base_offset()));
+                }
                 (Located::Above, _) => return Ok((source.end, source.end_offset)),
                 (Located::More { .. }, Some(error)) => return Err(error.into()),
                 // A batch longer than what was read: ask from its header on, for more.
