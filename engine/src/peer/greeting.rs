@@ -47,10 +47,14 @@ pub struct Protocols {
 
 impl Protocols {
     /// Those of this build. Version 2 reads the metadata of users, ACLs, quotas and delegation tokens.
-    pub const OURS: Protocols = Protocols { first: 1, last: Protocols::CLOSED_SEGMENTS };
+    pub const OURS: Protocols = Protocols { first: 1, last: Protocols::REPLICA_RECOVERY };
 
     /// From this version on a follower takes closed segments file to file.
     pub const CLOSED_SEGMENTS: u8 = 3;
+
+    /// From this version on a broker reads eligible leader replicas in the metadata, and the messages that detect and repair
+    /// a replica that lost data.
+    pub const REPLICA_RECOVERY: u8 = 4;
 
     /// The newest that both speak.
     pub(super) fn common(self, other: Protocols) -> Option<u8> {
