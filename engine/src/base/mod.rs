@@ -6,6 +6,7 @@
 mod buggify;
 mod clock;
 mod ids;
+mod log_limiter;
 mod planted;
 mod present;
 mod shared_map;
@@ -21,6 +22,7 @@ pub use clock::{ClockGuard, ClockNews, ClockReport, JUMP_MS, RememberedTime, STE
 pub use ids::{
     CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId, VoterId,
 };
+pub use log_limiter::LogRateLimiter;
 #[cfg(all(feature = "planted", debug_assertions))]
 pub use planted::plant;
 pub use planted::{Bug, planted};

@@ -25,8 +25,9 @@ impl<R: Runtime> Core<R> {
             let (events, dropped) = self.audit.take();
             self.counters.audit_events_dropped.add(dropped);
             while !events.is_empty() && !self.send_audit(&topic, &events).await {
-                if self.told.may(self.monotonic()) {
+                if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
                     tracing::warn!(
+                        suppressed,
                         topic,
                         "events wait: ringlog.audit.topic cannot be created or written now"
                     );

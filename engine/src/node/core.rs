@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::catalog::{Catalog, TopicEntry, hosted};
 use super::control::Control;
 use super::process::Node;
-use crate::base::{Bug, CoreId, Instant, Now, PartitionKey, Signal, planted};
+use crate::base::{Bug, CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal, planted};
 use crate::config::TopicSettings;
 use crate::fetch::{SessionCache, SessionLimits};
 use crate::io::{Disk, READERS_SHARE, Runtime};
@@ -34,7 +34,6 @@ use crate::node::start::given::{Apply, Given};
 use crate::node::start::setup::Setup;
 use crate::node::turns::alone::Alone;
 use crate::node::turns::places::Aside;
-use crate::node::turns::seldom::Seldom;
 use crate::record::Inspector;
 use crate::security::Audit;
 use crate::shard::Shard;
@@ -97,8 +96,8 @@ pub struct Core<R: Runtime> {
     stopping: Cell<bool>,
     /// It knows a newer image.
     pub(super) followed: Signal,
-    /// Says of requests that do not parse.
-    pub(crate) told: Seldom,
+    /// Limits log lines that can repeat without bound.
+    pub log_limiter: LogRateLimiter,
     /// Says who changed what, and who was refused.
     pub(crate) audit: Rc<Audit>,
 }
@@ -143,7 +142,7 @@ impl<R: Runtime> Core<R> {
             landing: OnceCell::new(),
             stopping: Cell::new(false),
             followed: Signal::new(),
-            told: Seldom::default(),
+            log_limiter: LogRateLimiter::default(),
             audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             node,
         })

@@ -100,6 +100,8 @@ impl Board {
         report.busy_nanos = thread_cpu_nanos();
         report.counters.clear();
         report.counters.extend(core.counters.all());
+        let suppressed = core.log_limiter.suppressed_total();
+        report.counters.push(("log_lines_suppressed", "Log lines dropped by rate limiting.", suppressed));
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();

@@ -21,14 +21,14 @@ use std::pin::pin;
 use futures_util::future::{Either, select, select_all};
 use uuid::Uuid;
 
-use crate::base::{CoreId, NodeId};
+use crate::base::{CoreId, LogRateLimiter, NodeId};
 use crate::controller::Life;
 use crate::io::{Address, DiskError, Network, Runtime};
 use crate::metadata::{
     Belongs, Broker, BrokerSession, OpenError, ReplicaKey, belongs, bind, cluster_of, is_offered, offer,
 };
 use crate::node::peers::dial::{AGAIN_AFTER, GREETED_WITHIN};
-use crate::node::peers::greet::{Away, TurnedAway, answer, greet};
+use crate::node::peers::greet::{Away, answer, greet};
 use crate::node::peers::post::PeerSetup;
 use crate::node::start::setup::Setup;
 use crate::peer::{Answering, Dialling, Guest, Host, Myself, Whom};
@@ -181,7 +181,7 @@ async fn found<R: Runtime, N: Network>(
         }
         hosts
     };
-    let turned_away = TurnedAway::default();
+    let log_limiter = LogRateLimiter::default();
     // Whoever has no cluster may found one with the directory that it is told of now.
     let is_refused = async |guest: &Guest| {
         if guest.cluster.is_some() || may_count.get() {
@@ -199,7 +199,7 @@ async fn found<R: Runtime, N: Network>(
             let link = network.accept().await;
             let answering = Answering::new(runtime.random_id());
             let own = (&myself, &peers.secret);
-            let answer = answer(&link, answering, own, &is_refused, &turned_away, runtime.monotonic());
+            let answer = answer(&link, answering, own, &is_refused, &log_limiter, runtime.monotonic());
             runtime.limited(GREETED_WITHIN, answer).await;
         }
     };

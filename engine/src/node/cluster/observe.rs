@@ -122,8 +122,8 @@ impl<R: Runtime> Core<R> {
         };
         self.give_back(member).await;
         if let Err(error) = taken {
-            if self.told.may(self.monotonic()) {
-                tracing::error!(broker = from.0, %error, "changes of the cluster were not taken");
+            if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
+                tracing::error!(suppressed, broker = from.0, %error, "changes of the cluster were not taken");
             }
             self.runtime.sleep(ANSWERED_AFTER).await;
         }

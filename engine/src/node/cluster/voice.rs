@@ -69,8 +69,8 @@ impl<R: Runtime> Core<R> {
         let voted = matches!(member, Member::Voter(_));
         let (member, changed) = member.take_part(self.node.replica_key()).await;
         match (changed, voted == matches!(member, Member::Voter(_))) {
-            (Err(error), _) if self.told.may(self.monotonic()) => {
-                tracing::error!(%error, "this broker's part in the metadata quorum is another, and could not be written");
+            (Err(error), _) if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) => {
+                tracing::error!(suppressed, %error, "this broker's part in the metadata quorum is another, and could not be written");
             }
             (Ok(()), false) if voted => tracing::info!("this broker votes on the metadata no more"),
             (Ok(()), false) => tracing::info!("this broker votes on the metadata from now on"),
@@ -207,9 +207,13 @@ impl<R: Runtime> Core<R> {
             self.control().note_heard(from, message.from);
             let Some((heard, settled)) = self.with_voter(|voter| voter.step(message)).await else { continue };
             if let Err(refused) = heard
-                && self.told.may(self.monotonic())
+                && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
             {
-                tracing::warn!(broker = from.0, "a message of the metadata quorum was not heard: {refused}");
+                tracing::warn!(
+                    suppressed,
+                    broker = from.0,
+                    "a message of the metadata quorum was not heard: {refused}"
+                );
             }
             self.note_failure(settled);
         }
@@ -217,9 +221,9 @@ impl<R: Runtime> Core<R> {
 
     pub(super) fn note_failure(&self, settled: Result<(), VoterError>) {
         if let Err(error) = settled
-            && self.told.may(self.monotonic())
+            && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
         {
-            tracing::error!(%error, "this broker's part of the metadata quorum");
+            tracing::error!(suppressed, %error, "this broker's part of the metadata quorum");
         }
     }
 }

@@ -1,11 +1,7 @@
 //! Two brokers greet each other over a new connection: both ends of it.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-
-use crate::base::Instant;
+use crate::base::{Instant, LogRateLimiter};
 use crate::io::{Address, Link, LinkError, Network};
-use crate::node::turns::seldom::Seldom;
 use crate::peer::{
     Answer, Answering, Dialling, GREETING_BYTES_MAX, GreetError, Guest, Host, Myself, Secret, Stranger,
     WINDOW_BYTES,
@@ -40,25 +36,13 @@ pub(crate) async fn greet<N: Network>(
     Ok((link, host))
 }
 
-/// What was logged of those that were turned away. None of the sentences holds anything that came from them, so there are
-/// but a few.
-#[derive(Default)]
-pub(crate) struct TurnedAway(RefCell<BTreeMap<String, Seldom>>);
-
-impl TurnedAway {
-    /// Whether this sentence may be logged now.
-    fn may_tell(&self, why: &impl ToString, now: Instant) -> bool {
-        self.0.borrow_mut().entry(why.to_string()).or_default().may(now)
-    }
-}
-
 /// Who dialled, if it may come in: `is_taken` says whether another broker has its id.
 pub(crate) async fn answer(
     link: &impl Link,
     answering: Answering,
     (myself, secret): (&Myself, &Secret),
     is_taken: impl AsyncFnOnce(&Guest) -> bool,
-    turned_away: &TurnedAway,
+    log_limiter: &LogRateLimiter,
     now: Instant,
 ) -> Option<Guest> {
     link.send(&[&answering.challenge()]).await.ok()?;
@@ -75,9 +59,14 @@ pub(crate) async fn answer(
     match answer.unless_taken(|_| is_taken) {
         Answer::Welcome(guest, frame) => link.send(&[&frame]).await.ok().map(|()| guest),
         Answer::Refuse(guest, why, frame) => {
-            if turned_away.may_tell(&why, now) {
+            if let Some(suppressed) = log_limiter.admit_reason(why.to_string(), now) {
                 let from = link.peer();
-                tracing::warn!(broker = guest.node.0, from, "refused a connection of another broker: {why}");
+                tracing::warn!(
+                    broker = guest.node.0,
+                    from,
+                    suppressed,
+                    "refused a connection of another broker: {why}"
+                );
             }
             let _ = link.send(&[&frame]).await;
             // The other side closes it, having read why.
@@ -85,9 +74,9 @@ pub(crate) async fn answer(
             None
         }
         Answer::Stranger(stranger) => {
-            if turned_away.may_tell(&stranger, now) {
+            if let Some(suppressed) = log_limiter.admit_reason(stranger.to_string(), now) {
                 let from = link.peer();
-                tracing::warn!(from, "closed a connection at interbroker.listen: {stranger}");
+                tracing::warn!(from, suppressed, "closed a connection at interbroker.listen: {stranger}");
             }
             None
         }

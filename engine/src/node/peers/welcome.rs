@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::greet::{TurnedAway, answer};
+use super::greet::answer;
 use super::post::PeerSetup;
 use crate::base::{CoreId, Signal};
 use crate::io::{Link, Network, Runtime};
@@ -26,7 +26,6 @@ const GUESTS_MAX: usize = 1024;
 struct Greetings {
     count: Cell<usize>,
     ended: Signal,
-    turned_away: TurnedAway,
 }
 
 impl<R: Runtime> Core<R> {
@@ -77,8 +76,7 @@ impl<R: Runtime> Core<R> {
                 let (myself, answering) = (core.myself(&setup), Answering::new(core.runtime.random_id()));
                 let own = (&myself, &setup.secret);
                 let is_taken = async |guest: &Guest| core.is_taken(guest);
-                let answer =
-                    answer(&link, answering, own, is_taken, &greetings.turned_away, core.monotonic());
+                let answer = answer(&link, answering, own, is_taken, &core.log_limiter, core.monotonic());
                 let guest = core.runtime.limited(GREETED_WITHIN, answer).await;
                 greetings.count.set(greetings.count.get() - 1);
                 greetings.ended.notify();

@@ -83,8 +83,8 @@ impl<R: Runtime> Core<R> {
                 let _ = self.peers.send_to(place, word.encode());
             }
             Err(error) => {
-                if self.told.may(self.monotonic()) {
-                    tracing::warn!(partition = %key, broker = place.0.0, "damaged records were not put back: {error}");
+                if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
+                    tracing::warn!(suppressed, partition = %key, broker = place.0.0, "damaged records were not put back: {error}");
                 }
             }
         }

@@ -211,8 +211,8 @@ impl<R: Runtime> Core<R> {
                     return None;
                 }
                 Err(error) => {
-                    if self.told.may(self.monotonic()) {
-                        tracing::error!(partition = %key, %error, "a follower cannot be given what it lacks");
+                    if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
+                        tracing::error!(suppressed, partition = %key, %error, "a follower cannot be given what it lacks");
                     }
                     return None;
                 }

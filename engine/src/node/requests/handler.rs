@@ -246,9 +246,9 @@ impl<R: Runtime> Service<R> for Handler<R> {
         } else if !matches!(reason, Reason::SilentError | Reason::Login) {
             self.core.counters.requests_bad.add(1);
             let word = |at: usize| frame.get(at..at + 2).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));
-            if self.core.told.may(self.core.monotonic()) {
+            if let Some(suppressed) = self.core.log_limiter.admit(self.core.monotonic()) {
                 let (peer, key, version) = (session.peer, word(0), word(2));
-                tracing::warn!(%peer, key, version, error = %refused, "closed a connection: its request does not parse");
+                tracing::warn!(suppressed, %peer, key, version, error = %refused, "closed a connection: its request does not parse");
             }
         }
         Err(reason)
