@@ -317,6 +317,16 @@ impl Inode {
         Inode { platter: content.clone(), seen: content, ..Inode::default() }
     }
 
+    /// A separate file with the same contents, all flushed.
+    pub(crate) fn flushed_copy(&self) -> Inode {
+        Inode { platter: self.seen.clone(), seen: self.seen.clone(), ..Inode::default() }
+    }
+
+    /// Durably replaces the contents. Marks of flushes in flight stay valid.
+    pub(crate) fn overwrite(&mut self, bytes: Vec<u8>) {
+        *self = Inode { next: self.next, ..Inode::sure(bytes) };
+    }
+
     /// What the platter holds.
     pub(crate) fn on_platter(&self) -> Vec<u8> {
         let (memory, range) = self.platter.read(0..self.platter.len);

@@ -15,6 +15,7 @@
 //! | [`crowd`] | one real broker among a hundred that only seem to be there, for figures of scale |
 //! | [`run`] | whole runs: clients, crashes, and what must hold after them |
 //! | [`faults`] | what goes wrong when |
+//! | `tamper` | disk snapshots, rollback and file corruption |
 //! | [`contract`] | every rule of `engine::io::Disk`, run against this disk and against the real one |
 //! | `belief` | what a machine may believe of its clock |
 //! | [`sites`] | rare ways of the engine made usual |
@@ -41,6 +42,7 @@ pub mod runtime;
 pub mod sites;
 pub mod start;
 pub mod storage;
+mod tamper;
 mod trace;
 mod under_way;
 pub mod universe;
@@ -57,5 +59,6 @@ pub use random::Random;
 pub use runtime::SimRuntime;
 pub use start::{Recovered, recover};
 pub use storage::Counters;
+pub use tamper::{Corruption, DiskSnapshot};
 pub use universe::Universe;
 pub use world::World;

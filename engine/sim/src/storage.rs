@@ -165,6 +165,16 @@ impl Storage {
         }
     }
 
+    /// A separate disk with the same files, all flushed.
+    pub(crate) fn flushed_copy(&self) -> Storage {
+        let copy = |node: &Node| match node {
+            Node::Dir(id) => Node::Dir(*id),
+            Node::File(inode) => Node::File(Rc::new(inode.borrow().flushed_copy().into())),
+        };
+        let seen: Tree = self.seen.iter().map(|(name, node)| (name.clone(), copy(node))).collect();
+        Storage { platter: seen.clone(), seen, next: self.next, ..Storage::new() }
+    }
+
     fn number(&mut self) -> u64 {
         self.next += 1;
         self.next - 1

@@ -1,0 +1,100 @@
+//! Changes to a simulated disk that bypass the broker: backups, rollbacks and file corruption.
+
+use engine::io::{BLOCK, FileName};
+
+use crate::random::Random;
+use crate::storage::Storage;
+use crate::world::World;
+
+/// All files of a disk at one instant, including writes that were not flushed yet.
+#[derive(Debug)]
+pub struct DiskSnapshot(Storage);
+
+/// A way to corrupt a file. The world's seed chooses the position among the file's non-zero bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Corruption {
+    /// One bit is inverted.
+    FlipBit,
+    /// One block is overwritten with zeros.
+    ZeroBlock,
+    /// The file loses its end.
+    Truncate,
+    /// The file is deleted.
+    Remove,
+}
+
+impl Corruption {
+    /// Every kind of corruption.
+    pub const ALL: [Corruption; 4] =
+        [Corruption::FlipBit, Corruption::ZeroBlock, Corruption::Truncate, Corruption::Remove];
+}
+
+impl World {
+    /// Takes an atomic snapshot of the disk. The broker may be running.
+    #[must_use]
+    pub fn snapshot_disk(&self) -> DiskSnapshot {
+        DiskSnapshot(self.inner.storage.borrow().flushed_copy())
+    }
+
+    /// Ends every task and rolls the disk back to a snapshot.
+    pub fn restore_disk(&self, snapshot: &DiskSnapshot) {
+        self.kill();
+        let mut restored = snapshot.0.flushed_copy();
+        restored.counters = self.counters();
+        self.inner.storage.replace(restored);
+    }
+
+    /// The paths of the files that `pick` accepts, in order.
+    #[must_use]
+    pub fn file_names(&self, pick: impl Fn(&str) -> bool) -> Vec<String> {
+        let storage = self.inner.storage.borrow();
+        storage.seen_files().map(|(name, _)| name).filter(|name| pick(name)).map(str::to_owned).collect()
+    }
+
+    /// Edits a file in place and durably. A running broker sees the change through its open handles.
+    ///
+    /// # Panics
+    /// If the file does not exist.
+    pub fn edit_file(&self, name: &str, edit: impl FnOnce(&mut Vec<u8>)) {
+        let file = self.inner.storage.borrow().file(&FileName::new(name.to_owned()));
+        let file = file.ok().flatten().expect("the file to edit exists");
+        let mut bytes = file.borrow().as_seen();
+        edit(&mut bytes);
+        file.borrow_mut().overwrite(bytes);
+    }
+
+    /// Durably removes a file, or a directory with its contents.
+    pub fn remove_file(&self, name: &str) {
+        let mut storage = self.inner.storage.borrow_mut();
+        storage.remove(&FileName::new(name.to_owned()));
+        let changes = storage.all_names();
+        storage.synced(&changes);
+    }
+
+    /// Corrupts a file and returns the chosen position. A file without a non-zero byte is left alone.
+    pub fn corrupt_file(&self, name: &str, corruption: Corruption) -> Option<usize> {
+        let mut random = self.random(Random::split);
+        let position = non_zero_position(&self.inner.storage.borrow().content(name)?, &mut random)?;
+        match corruption {
+            Corruption::FlipBit => self.edit_file(name, |bytes| bytes[position] ^= 1 << random.index(8)),
+            Corruption::ZeroBlock => self.edit_file(name, |bytes| {
+                let start = position / BLOCK * BLOCK;
+                let end = bytes.len().min(start + BLOCK);
+                bytes[start..end].fill(0);
+            }),
+            Corruption::Truncate => self.edit_file(name, |bytes| bytes.truncate(position)),
+            Corruption::Remove => self.remove_file(name),
+        }
+        Some(position)
+    }
+}
+
+/// Journals and active segments are mostly preallocated zeros, where corruption would have no effect.
+fn non_zero_position(bytes: &[u8], random: &mut Random) -> Option<usize> {
+    const ZEROS: [u8; BLOCK] = [0; BLOCK];
+    let blocks: Vec<(usize, &[u8])> =
+        bytes.chunks(BLOCK).enumerate().filter(|(_, block)| **block != ZEROS[..block.len()]).collect();
+    let (number, block) = blocks.get(random.index(blocks.len().max(1)))?;
+    let positions: Vec<usize> = (0..block.len()).filter(|position| block[*position] != 0).collect();
+    Some(number * BLOCK + positions[random.index(positions.len())])
+}
