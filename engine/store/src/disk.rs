@@ -35,6 +35,7 @@ use crate::ring::{self, Sleep, spawn};
 use crate::transfers::{self, Direct};
 use crate::watch::within;
 use crate::write_back::WriteBack;
+use crate::write_gate::blocks_share_pages;
 
 /// How long an operation may take before its caller gets [`DiskFault::Timeout`]. The watch looks
 /// once a second, so it may be up to two seconds more.
@@ -240,6 +241,7 @@ impl RingDisk {
     }
 
     async fn write_now(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        let _permit = file.inner.writes.enter_direct().await;
         fairness::note_write();
         // The first short write may be the last that fits; the second then says why.
         for _ in 0..2 {
@@ -362,16 +364,18 @@ impl Disk for RingDisk {
 
     /// A plain call: the bytes are copied and nobody waits for the disk, as long as the system has memory for them.
     async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        let began = self.now();
-        if self.inner.write_back.is_behind(began) || self.inner.faults.stalls_writes() {
+        if self.inner.write_back.is_behind(self.now()) || self.inner.faults.stalls_writes() {
             return self.write(file, at, chunk).await;
         }
         check_transfer(at, chunk.len());
+        let permit = file.inner.writes.enter_buffered().await;
+        let began = self.now();
         let step = Step::of(DiskOp::Write, &file.inner.name);
         step.reached(Moment::Before);
         fairness::note_write();
         let work = fairness::begin();
         let written = file.inner.cached().and_then(|cached| names::write_all_at(cached, at, &chunk));
+        drop(permit);
         written.map_err(|e| disk_error(DiskOp::Write, &file.inner.name, &e))?;
         step.reached(Moment::After);
         self.inner.write_back.note(began, self.now());
@@ -389,6 +393,9 @@ impl Disk for RingDisk {
         let fd = fd.map_err(|e| disk_error(DiskOp::Write, name, &e))?;
         // What a thread gets must not be this core's memory.
         let bytes = chunk.to_vec();
+        // This write includes a flush, so direct writes only wait for it if they could share its page.
+        let is_exclusive = blocks_share_pages(file.inner.fd());
+        let _permit = if is_exclusive { Some(file.inner.writes.enter_buffered().await) } else { None };
         self.run_blocking(DiskOp::Write, name, move || names::write_durably(&fd, at, &bytes)).await
     }
 

@@ -9,6 +9,7 @@ use engine::io::{DiskError, DiskFault, DiskOp, FileName};
 
 use crate::names;
 use crate::transfers::Direct;
+use crate::write_gate::WriteGate;
 
 /// An open file.
 #[derive(Clone, Debug)]
@@ -23,11 +24,12 @@ pub(crate) struct OpenFile {
     pub(crate) name: FileName,
     /// The same file through the page cache, once something was written so.
     cached: OnceCell<OwnedFd>,
+    pub(crate) writes: WriteGate,
 }
 
 impl OpenFile {
     pub(crate) fn new(direct: Direct, name: FileName) -> OpenFile {
-        OpenFile { direct: Some(direct), name, cached: OnceCell::new() }
+        OpenFile { direct: Some(direct), name, cached: OnceCell::new(), writes: WriteGate::default() }
     }
 
     /// The same file through the page cache.

@@ -17,6 +17,7 @@
 //! | `transfers` | what a ring does with one: the core's own, or glommio's |
 //! | `page_cache` | reads by way of the system's memory, in CPU time that nobody else wants |
 //! | `write_back` | whether writes to the page cache wait for the disk |
+//! | `write_gate` | keeps direct and buffered writes to a file apart |
 //! | `in_place` | how much of a file can be overwritten so that any file's flush makes it durable |
 //! | `disk` | [`RingDisk`]: `engine::io::Disk` over the above |
 //! | [`clock`] | the monotonic clock of the process |
@@ -60,6 +61,7 @@ mod ring;
 mod transfers;
 mod watch;
 mod write_back;
+mod write_gate;
 
 pub use chunk::{Buf, Chunk};
 pub use dir_watch::{DirWatch, Look};
