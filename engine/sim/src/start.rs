@@ -49,7 +49,15 @@ pub async fn recover_each<D: Disk>(
     let on_core = |p: &HostedPartition| HostedPartition { core: CoreId(p.core.0 % cores), ..p.clone() };
     let hosted: Vec<HostedPartition> = hosted.iter().map(on_core).collect();
     // Nobody wrote down whether a partition that no checkpoint names was moved.
-    let (journals, moved) = engine::shard::settle_places(&disks[0], &hosted, cores, |_| false, now).await?;
+    let (journals, moved) = engine::shard::settle_places(
+        &disks[0],
+        &hosted,
+        cores,
+        |_| false,
+        engine::shard::LossPolicy::Refuse,
+        now,
+    )
+    .await?;
     let mut recovered = Recovered { cores: Vec::new(), report: RecoveryReport::default() };
     for (journal, disk) in journals.into_iter().zip(disks) {
         let (shard, report) = engine::shard::recover(disk, hosted.iter().cloned(), journal, now).await?;

@@ -165,6 +165,14 @@ impl FileHeader {
             && block[FILE_VERSION_AT..].iter().take(2).all(u8::is_ascii_digit)
     }
 
+    /// Whether a header of an unknown version has the checksum of a known one, so that no later release wrote it.
+    pub(crate) fn has_corrupt_version(block: &[u8]) -> bool {
+        let rest = block.get(FILE_MAGIC.len()..).unwrap_or_default();
+        [FILE_MAGIC, FILE_MAGIC_STATES]
+            .iter()
+            .any(|magic| FileHeader::read(&[&magic[..], rest].concat()).is_some())
+    }
+
     /// The file's incarnation.
     #[must_use]
     pub fn incarnation(&self) -> u64 {

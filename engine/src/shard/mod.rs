@@ -92,7 +92,7 @@ pub use reads::glance::{Glance, Place};
 pub use reads::history::ProducerView;
 pub use reads::load::Load;
 pub use reads::times::TimedOffset;
-pub use recovery::error::RecoveryError;
+pub use recovery::error::{LossPolicy, RecoveryError};
 pub use recovery::recover::{OwnJournal, recover, settle_places};
 pub use recovery::replay::{FrameReader, Included, ReadFrame, ReplayEnd};
 pub use recovery::report::RecoveryReport;

@@ -15,7 +15,7 @@ use crate::node::cluster::founding::Membership;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::process::Node;
 use crate::quorum::{Member, Voter};
-use crate::shard::{OwnJournal, RecoveryError, settle_places};
+use crate::shard::{LossPolicy, OwnJournal, RecoveryError, settle_places};
 
 /// Records of a start that go into one append of the metadata log: about 60 bytes each.
 const RECORDS_PER_APPEND: usize = 8192;
@@ -91,7 +91,8 @@ pub async fn boot<D: Disk>(
     let hosted: Vec<_> = Catalog::new(image.clone(), &node).hosted(&node).collect();
     // Every change of a partition raises its epoch, one of its core too.
     let stayed = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
-    let (journals, report) = settle_places(disk, &hosted, setup.cores, stayed, now).await?;
+    let (journals, report) =
+        settle_places(disk, &hosted, setup.cores, stayed, loss_policy(&node, &image), now).await?;
     report.iter().for_each(|report| tell(None, report));
     Ok(Booted { node, image, journals, member, deleted })
 }
@@ -119,4 +120,12 @@ fn settings_of(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
     let all = image.configs(ConfigResource::AllBrokers).unwrap_or(&none);
     let this = image.configs(ConfigResource::Broker(broker.node_id)).unwrap_or(&none);
     broker.with_stored(all, this).0
+}
+
+/// Recovery may give up records only if every partition on this broker has a complete replica on another one.
+fn loss_policy(node: &Node, image: &Image) -> LossPolicy {
+    let mut hosted = image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.holds(state));
+    let is_replicated = image.sessions().any(|(other, _)| other != node.id)
+        && hosted.all(|(_, state)| state.isr.iter().any(|&other| other != node.id));
+    if is_replicated && !node.read_only { LossPolicy::Replicate } else { LossPolicy::Refuse }
 }

@@ -270,13 +270,20 @@ pub(crate) fn seal(out: &mut [u8], head: &CheckpointHead, partitions: u32) -> bo
 /// The length of the checkpoint that begins here, by its header, which may be damaged: the file may be longer.
 /// `None` if none begins here.
 pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<u64> {
-    let body_bytes = is_known(bytes).then(|| bytes.get(42..50)).flatten()?;
+    let body_bytes = bytes.starts_with(&MAGIC[..VERSION_AT]).then(|| bytes.get(42..50)).flatten()?;
     Some(u64::from_be_bytes(body_bytes.try_into().ok()?).saturating_add(HEADER_BYTES as u64))
 }
 
 /// Whether a file begins as a checkpoint of another version of the format does.
 pub(crate) fn is_newer(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_known(bytes)
+}
+
+/// Whether a checkpoint of an unknown version has the checksum of a known one, so that no later release wrote it.
+pub(crate) fn has_corrupt_version(bytes: &[u8]) -> bool {
+    let rest = bytes.get(MAGIC.len()..).unwrap_or_default();
+    let verifies_as = |magic: &[u8; 8]| Checkpoint::decode(&[&magic[..], rest].concat()).is_some();
+    rest.is_empty() || [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_SUMS].iter().any(verifies_as)
 }
 
 impl Checkpoint {

@@ -1,10 +1,12 @@
 //! Which checkpoint of a core counts at a start.
 
-use super::format::{CHECKPOINT_BYTES_MAX, Checkpoint, claimed_bytes, file_name, is_newer};
+use super::format::{
+    CHECKPOINT_BYTES_MAX, Checkpoint, claimed_bytes, file_name, has_corrupt_version, is_newer,
+};
 use super::shown;
 use crate::base::CoreId;
 use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, write_again};
-use crate::shard::recovery::error::RecoveryError;
+use crate::shard::recovery::error::{LossPolicy, RecoveryError};
 
 /// The checkpoint that counts.
 #[derive(Default)]
@@ -15,6 +17,8 @@ pub(crate) struct Newest {
     pub(crate) may_be_older: bool,
     /// … and the disk could not read it.
     pub(crate) passed_over: bool,
+    /// Why no checkpoint is left, if the [`LossPolicy`] tolerates that.
+    pub(crate) loss: Option<RecoveryError>,
 }
 
 /// The newest whole checkpoint of a core.
@@ -23,7 +27,11 @@ pub(crate) struct Newest {
 /// The disk's; a later format; two checkpoints that both do not verify. One is passed over in favour of the
 /// other, which counts if the journal reaches back to it, and the only one there ever was is torn: then
 /// everything is in the journal still.
-pub(crate) async fn newest<D: Disk>(disk: &D, core: CoreId) -> Result<Newest, RecoveryError> {
+pub(crate) async fn newest<D: Disk>(
+    disk: &D,
+    core: CoreId,
+    policy: LossPolicy,
+) -> Result<Newest, RecoveryError> {
     let mut newest: Option<(Checkpoint, D::File, Vec<u8>)> = None;
     let mut broken = 0;
     let mut unreadable = None;
@@ -51,7 +59,7 @@ pub(crate) async fn newest<D: Disk>(disk: &D, core: CoreId) -> Result<Newest, Re
                 newest = Some((checkpoint, file, bytes));
             }
             Some(_) => {}
-            None if is_newer(&bytes) => {
+            None if is_newer(&bytes) && (policy == LossPolicy::Refuse || !has_corrupt_version(&bytes)) => {
                 return Err(RecoveryError::Newer(name));
             }
             None => {
@@ -61,17 +69,24 @@ pub(crate) async fn newest<D: Disk>(disk: &D, core: CoreId) -> Result<Newest, Re
         }
     }
     let Some((newest, file, bytes)) = newest else {
-        return match unreadable {
-            Some(error) => Err(error.into()),
-            None if broken == 2 => Err(RecoveryError::NoCheckpoint(core)),
-            None => Ok(Newest::default()),
+        let loss = unreadable
+            .map(RecoveryError::from)
+            .or((broken == 2).then_some(RecoveryError::NoCheckpoint(core)));
+        return match loss {
+            Some(error) if !policy.tolerates(&error) => Err(error),
+            loss => Ok(Newest { loss, ..Newest::default() }),
         };
     };
     // A broker that was killed may not have flushed what is read here, or its flush failed, and the next checkpoint is
     // written over the other one: if the power went then, neither would be left.
     write_again(disk, &file, 0, &bytes).await?;
     disk.sync_dir(&FileName::core_dir(core)).await?;
-    Ok(Newest { checkpoint: Some(newest), may_be_older: broken > 0, passed_over: unreadable.is_some() })
+    Ok(Newest {
+        checkpoint: Some(newest),
+        may_be_older: broken > 0,
+        passed_over: unreadable.is_some(),
+        loss: None,
+    })
 }
 
 /// As much of the file as its headers claim: what an earlier, longer checkpoint left behind it does not count.

@@ -1,7 +1,7 @@
 //! Why a directory cannot be recovered: one sentence each, with what to do.
 
 use crate::base::CoreId;
-use crate::io::{DiskError, FileName};
+use crate::io::{DiskError, DiskFault, FileName};
 
 /// Why nothing was recovered. Nothing was changed, so whatever is put back is found by the next try.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -40,4 +40,27 @@ pub enum RecoveryError {
     /// A file of a format that is not known yet.
     #[error("{0} is of a later format: use the version of this program that wrote it")]
     Newer(FileName),
+}
+
+/// What recovery does when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LossPolicy {
+    /// Stop the start and change nothing: this broker may have the only copy of a partition.
+    Refuse,
+    /// Recover what can be read, and quarantine the partitions until their leaders have replicated the rest.
+    Replicate,
+}
+
+impl LossPolicy {
+    /// Whether recovery continues after this error.
+    pub(crate) fn tolerates(self, error: &RecoveryError) -> bool {
+        self == LossPolicy::Replicate
+            && match error {
+                RecoveryError::Disk(error) => error.fault == DiskFault::Io,
+                RecoveryError::NoCheckpoint(_)
+                | RecoveryError::JournalGap { .. }
+                | RecoveryError::JournalHeader(_) => true,
+                RecoveryError::Newer(_) => false,
+            }
+    }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::error::RecoveryError;
+use super::error::{LossPolicy, RecoveryError};
 use crate::base::{CoreId, PartitionKey};
 use crate::io::{Disk, FileName};
 use crate::partition::assignment::HostedPartition;
@@ -19,13 +19,16 @@ use crate::shard::checkpoint::newest::{Newest, newest};
 ///
 /// # Errors
 /// See [`RecoveryError`].
-pub(super) async fn checkpoints<D: Disk>(disk: &D) -> Result<BTreeMap<CoreId, Newest>, RecoveryError> {
+pub(super) async fn checkpoints<D: Disk>(
+    disk: &D,
+    policy: LossPolicy,
+) -> Result<BTreeMap<CoreId, Newest>, RecoveryError> {
     let mut found = BTreeMap::new();
     for entry in disk.list(&FileName::new("cores")).await? {
         if let Ok(number) = entry.name.base().parse()
             && entry.is_dir
         {
-            found.insert(CoreId(number), newest(disk, CoreId(number)).await?);
+            found.insert(CoreId(number), newest(disk, CoreId(number), policy).await?);
         }
     }
     Ok(found)

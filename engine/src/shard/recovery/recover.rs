@@ -11,7 +11,7 @@
 //! every partition lies with the core that owns it, which `places` finds out. Where one does not, all journals
 //! are replayed together first.
 
-use super::error::RecoveryError;
+use super::error::{LossPolicy, RecoveryError};
 use super::places::{checkpoints, is_in_place};
 use super::replay::{FrameReader, Included, ReadFrame};
 use super::replay_file::PassedOver;
@@ -34,6 +34,7 @@ pub struct OwnJournal {
     newest: Option<Newest>,
     /// This start has replayed journals before, and frames of them were damaged.
     is_damaged: bool,
+    policy: LossPolicy,
 }
 
 impl OwnJournal {
@@ -55,14 +56,14 @@ pub async fn recover<D: Disk>(
     journal: OwnJournal,
     now: Now,
 ) -> Result<(Shard<D>, RecoveryReport), RecoveryError> {
-    let OwnJournal { core, newest: read, .. } = journal;
+    let OwnJournal { core, newest: read, policy, .. } = journal;
     let read = match read {
         Some(read) => read,
-        None => newest(disk, core).await?,
+        None => newest(disk, core, policy).await?,
     };
     let own = hosted.filter(|partition| partition.core == core);
     let mut recovery = Recovery::assemble(disk, own, [(core, read)].into(), [core], now).await?;
-    recovery.run().await?;
+    recovery.run(policy).await?;
     let shard = recovery.shards.remove(&core).expect("it was assembled for this core");
     Ok((shard, recovery.report))
 }
@@ -81,26 +82,31 @@ pub async fn settle_places<D: Disk>(
     hosted: &[HostedPartition],
     cores: u16,
     stayed: impl Fn(PartitionKey) -> bool,
+    policy: LossPolicy,
     now: Now,
 ) -> Result<(Vec<OwnJournal>, Option<RecoveryReport>), RecoveryError> {
-    let mut found = checkpoints(disk).await?;
+    let mut found = checkpoints(disk, policy).await?;
     let all = (0..cores).map(CoreId);
     if is_in_place(&found, hosted, cores, stayed) {
         let own = |core| OwnJournal {
             core,
             newest: Some(found.remove(&core).unwrap_or_default()),
             is_damaged: false,
+            policy,
         };
         return Ok((all.map(own).collect(), None));
     }
     let mut recovery = Recovery::assemble(disk, hosted.iter().cloned(), found, all.clone(), now).await?;
-    recovery.run().await?;
+    recovery.run(policy).await?;
     let is_damaged = recovery.report.frames_damaged > 0;
-    Ok((all.map(|core| OwnJournal { core, newest: None, is_damaged }).collect(), Some(recovery.report)))
+    Ok((
+        all.map(|core| OwnJournal { core, newest: None, is_damaged, policy }).collect(),
+        Some(recovery.report),
+    ))
 }
 
 impl<D: Disk> Recovery<D> {
-    async fn run(&mut self) -> Result<(), RecoveryError> {
+    async fn run(&mut self, policy: LossPolicy) -> Result<(), RecoveryError> {
         for shown in self
             .old
             .values_mut()
@@ -113,7 +119,7 @@ impl<D: Disk> Recovery<D> {
         let mut readers = Vec::new();
         for core in self.old.keys().copied().collect::<Vec<_>>() {
             let included = Included { up_to: self.old[&core].included, older: self.older.contains(&core) };
-            let mut reader = FrameReader::open(&self.disk, core, included).await?;
+            let mut reader = FrameReader::open_with(&self.disk, core, included, policy).await?;
             reader.renew_headers().await?;
             let states = reader.states().await?;
             if !states.is_empty() {
@@ -131,6 +137,7 @@ impl<D: Disk> Recovery<D> {
             self.replay(core, reader).await?;
         }
         self.write_all().await?;
+        self.quarantine_after_loss();
         self.leave_emptied();
         self.remove_cut().await?;
         self.checkpoint().await?;
@@ -202,10 +209,41 @@ impl<D: Disk> Recovery<D> {
             tracing::error!(%file, "the header of a journal file is damaged: its first frame stands in for it");
         }
         for passed in end.passed_over {
-            self.tell_passed_over(&passed);
+            if end.loss.is_none() {
+                self.tell_passed_over(&passed);
+            }
             self.damaged.insert(passed.file);
         }
+        self.loss = self.loss.take().or(end.loss);
         Ok(())
+    }
+
+    /// The missing frames may have held records of any partition. The new checkpoints store the quarantine, so it survives a
+    /// second crash before the cluster has learned of the loss.
+    fn quarantine_after_loss(&mut self) {
+        let Some(cause) = self.loss.take() else { return };
+        self.has_void = true;
+        for shard in self.shards.values() {
+            for partition in shard.inner.state.borrow_mut().partitions.iter_mut().flatten() {
+                if !std::mem::replace(&mut partition.fenced, true) {
+                    self.report.partitions_damaged.push(partition.key);
+                }
+            }
+        }
+        let cause = match cause {
+            RecoveryError::NoCheckpoint(core) => format!("both checkpoints of core {} are corrupt", core.0),
+            RecoveryError::JournalGap { core, .. } => {
+                format!("core {} has lost a journal file or its newer checkpoint", core.0)
+            }
+            RecoveryError::JournalHeader(file) => format!("{file} is corrupt"),
+            error => error.to_string(),
+        };
+        let partitions = self.report.partitions_damaged.len();
+        tracing::error!(
+            partitions,
+            cause,
+            "recovery is incomplete; missing records will be replicated from other brokers"
+        );
     }
 
     fn tell_passed_over(&mut self, PassedOver { file, why }: &PassedOver) {

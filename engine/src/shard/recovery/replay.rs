@@ -13,13 +13,13 @@
 //! | behind the end of the frames, and no frame begins there | passed over |
 //! | in frames that only were written before the journal moved | passed over: they were not promised |
 //! | in the header of a file | its first frame tells; zeros say that there never was one |
-//! | anywhere else | the disk's error: what it held may have been acknowledged |
+//! | anywhere else | the disk's error: what it held may have been acknowledged. [`LossPolicy::Replicate`] continues |
 
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
-use super::error::RecoveryError;
+use super::error::{LossPolicy, RecoveryError};
 use super::replay_file::{File, Opened, PassedOver, Window, open_journal};
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, FileName, Open};
@@ -119,9 +119,20 @@ pub struct ReplayEnd {
     pub(crate) passed_over: Vec<PassedOver>,
     /// The highest flush mark found; whatever else proves that a frame was flushed included.
     pub(super) flush_mark: u64,
+    /// The first error that the [`LossPolicy`] tolerated.
+    pub(super) loss: Option<RecoveryError>,
 }
 
 impl ReplayEnd {
+    /// Records that frames may be missing, or returns the error if the policy forbids continuing.
+    fn tolerate(&mut self, policy: LossPolicy, error: RecoveryError) -> Result<(), RecoveryError> {
+        if !policy.tolerates(&error) {
+            return Err(error);
+        }
+        self.loss.get_or_insert(error);
+        Ok(())
+    }
+
     /// What stood in the place of a file's header before its last use stands there still; `header` is what its first frame says.
     fn note_lost(&mut self, file: &FileName, header: FileHeader) {
         let may_be_late = header.was_unflushed(header.first_sequence() - 1);
@@ -153,6 +164,7 @@ pub struct FrameReader<D: Disk> {
     pub(super) core: CoreId,
     /// Frames up to there are in a checkpoint.
     included: Included,
+    policy: LossPolicy,
     pub(super) end: ReplayEnd,
 }
 
@@ -163,6 +175,16 @@ impl<D: Disk> FrameReader<D> {
     /// # Errors
     /// See [`RecoveryError`].
     pub async fn open(disk: &D, core: CoreId, included: Included) -> Result<FrameReader<D>, RecoveryError> {
+        FrameReader::open_with(disk, core, included, LossPolicy::Refuse).await
+    }
+
+    /// As [`FrameReader::open`], with a choice of what to do about missing frames.
+    pub(super) async fn open_with(
+        disk: &D,
+        core: CoreId,
+        included: Included,
+        policy: LossPolicy,
+    ) -> Result<FrameReader<D>, RecoveryError> {
         let (mut files, mut frames) = (Vec::new(), Vec::new());
         let up_to = included.up_to;
         let mut end = ReplayEnd { sequence_max: up_to, flush_mark: up_to, ..ReplayEnd::default() };
@@ -176,8 +198,16 @@ impl<D: Disk> FrameReader<D> {
             }
             end.frames_max = end.frames_max.max(entry.len / BLOCK as u64);
             let handle = disk.open(&entry.name, Open::Existing).await?;
+            let opened = match open_journal(disk, core, &entry.name, &handle, policy).await {
+                Ok(opened) => opened,
+                Err(error) => {
+                    end.tolerate(policy, error)?;
+                    end.to_keep.push(entry.name.clone());
+                    continue;
+                }
+            };
             let mut pass = |why| end.passed_over.push(PassedOver { file: entry.name.clone(), why });
-            let header = match open_journal(disk, core, &entry.name, &handle).await? {
+            let header = match opened {
                 Opened::Used(header) => header,
                 Opened::FrameOfLater { header, frame } => {
                     frames.push((files.len(), frame));
@@ -233,7 +263,7 @@ impl<D: Disk> FrameReader<D> {
         }
         let passed_older = files.len() < found;
         if let Some(first) = files.front().map(|f| f.header.first_sequence()).filter(|f| *f > up_to + 1) {
-            return Err(RecoveryError::JournalGap { core, included: up_to, first });
+            end.tolerate(policy, RecoveryError::JournalGap { core, included: up_to, first })?;
         }
         end.files = files.len() as u64;
         let expected = files.front().map_or(up_to + 1, |f| f.header.first_sequence());
@@ -247,6 +277,7 @@ impl<D: Disk> FrameReader<D> {
             expected,
             core,
             included,
+            policy,
             end,
         })
     }
@@ -301,6 +332,7 @@ impl<D: Disk> FrameReader<D> {
             expected: self.expected,
             core: self.core,
             included: self.included,
+            policy: self.policy,
             end: self.end.clone(),
         }
     }
@@ -378,7 +410,7 @@ impl<D: Disk> FrameReader<D> {
                 continue;
             }
             if let Some(next) = self.files.get(1).filter(|_| later.is_used_again && self.included.older) {
-                return Err(self.gap_before(next));
+                self.end.tolerate(self.policy, self.gap_before(next))?;
             }
             let promised = !self.files.iter().skip(1).any(|later| later.header.was_unflushed(missing));
             let verdict = judge(ScanEnd { missing, flush_mark: later.flush_mark });
@@ -393,7 +425,7 @@ impl<D: Disk> FrameReader<D> {
                 Verdict::Torn => unreadable,
             };
             if let Some(error) = counts {
-                return Err(error.into());
+                self.end.tolerate(self.policy, error.into())?;
             }
             let file = self.files.front().expect("still the same");
             let damaged =
@@ -420,11 +452,11 @@ impl<D: Disk> FrameReader<D> {
                     }
                     return Ok(Some(damaged));
                 }
-                // The newer checkpoint let go of the file that had it.
-                (Verdict::Damaged, None) if self.included.older && self.files.len() > 1 => {
-                    return Err(self.gap_before(&self.files[1]));
-                }
                 (Verdict::Damaged, None) => {
+                    // The newer checkpoint let go of the file that had it.
+                    if self.included.older && self.files.len() > 1 {
+                        self.end.tolerate(self.policy, self.gap_before(&self.files[1]))?;
+                    }
                     self.next_file("a later file begins before it");
                     return Ok(Some(damaged));
                 }
@@ -473,7 +505,7 @@ impl<D: Disk> FrameReader<D> {
 
     /// Looks at what lies behind the end of this file's valid frames: the flush marks of later
     /// frames, and later files, each of which was begun only after everything before it was flushed.
-    async fn look_ahead(&mut self) -> DiskResult<Later> {
+    async fn look_ahead(&mut self) -> Result<Later, RecoveryError> {
         let mut later = Later::default();
         for file in self.files.iter().skip(1) {
             later.flush_mark = later.flush_mark.max(file.header.first_sequence().saturating_sub(1));
@@ -488,7 +520,8 @@ impl<D: Disk> FrameReader<D> {
             if let Some(error) = self.load(position).await? {
                 unreadable += 1;
                 if unreadable > UNREADABLE_BLOCKS_MAX {
-                    return Err(error);
+                    self.end.tolerate(self.policy, error.into())?;
+                    break;
                 }
                 later.unreadable.get_or_insert((position, error));
                 position += BLOCK as u64;

@@ -1,6 +1,6 @@
 //! One journal file as recovery reads it: in large chunks, and around blocks that the disk cannot read.
 
-use super::error::RecoveryError;
+use super::error::{LossPolicy, RecoveryError};
 use crate::base::CoreId;
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX};
 use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, may_be_of};
@@ -170,9 +170,13 @@ pub(crate) async fn open_journal<D: Disk>(
     core: CoreId,
     name: &FileName,
     handle: &D::File,
+    policy: LossPolicy,
 ) -> Result<Opened, RecoveryError> {
+    let is_corrupt = |block: &[u8]| policy == LossPolicy::Replicate && FileHeader::has_corrupt_version(block);
     let (header, zeros, unreadable) = match disk.read(handle, 0, BLOCK).await {
-        Ok(block) if FileHeader::is_newer(&block) => return Err(RecoveryError::Newer(name.clone())),
+        Ok(block) if FileHeader::is_newer(&block) && !is_corrupt(&block) => {
+            return Err(RecoveryError::Newer(name.clone()));
+        }
         Ok(block) => {
             // Another core's went astray.
             let header = FileHeader::read(&block).filter(|header| header.core() == core.0);

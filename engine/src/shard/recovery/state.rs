@@ -53,6 +53,8 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) restated: Vec<PartitionKey>,
     /// A journal has the state of a partition that was to come to its core, and did not.
     pub(super) has_strays: bool,
+    /// Why any partition may lack records, if recovery continued after such an error.
+    pub(super) loss: Option<RecoveryError>,
     pub(super) report: RecoveryReport,
 }
 
@@ -89,7 +91,9 @@ impl<D: Disk> Recovery<D> {
         now: Now,
     ) -> Result<Self, RecoveryError> {
         let (mut checkpoints, mut older, mut passed_over) = (BTreeMap::new(), BTreeSet::new(), 0);
+        let mut loss = None;
         for (core, newest) in old {
+            loss = loss.or(newest.loss);
             if newest.may_be_older {
                 older.insert(core);
             }
@@ -162,6 +166,7 @@ impl<D: Disk> Recovery<D> {
             swaps,
             restated: Vec::new(),
             has_strays: false,
+            loss,
             report: RecoveryReport { passed_over, ..RecoveryReport::default() },
         })
     }
