@@ -20,6 +20,7 @@ mod move_to_core;
 mod names;
 mod placement;
 mod reassign;
+mod rebuild;
 mod room;
 mod start;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use membership::{
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
 pub use reassign::{Reassign, finish_moves, raise_replication, reassign};
+pub use rebuild::ReplicaRebuild;
 pub use start::{Start, start_records};
 pub use unclean::{Loss, Reach, Survivors, Unled, elect_unclean, unclean_records, uncleanly, unled_of};
 pub use unregister::unregister;

@@ -6,6 +6,8 @@
 //! | `copies` | the bytes between a leader and a follower |
 //! | `packing` | which of them leave from the log's memory |
 //! | `lacks` | those between one that has damage and one that has not |
+//! | `verification` | the messages that find an intact replica to rebuild from |
+//! | `repair_tracker` | when repair in place has stalled, and which peers lack a corrupt range |
 //!
 //! Invariants: the high watermark never goes back, and is at most the durable end of each in-sync replica and of each that is about
 //! to become one; a replica joins the in-sync ones once it has all that readers have seen.
@@ -14,11 +16,15 @@ mod copies;
 mod lacks;
 mod led;
 mod packing;
+mod repair_tracker;
 #[cfg(test)]
 mod tests;
+mod verification;
 
 pub use copies::{COPY_BYTES_MAX, Copied, Copies, Copy, Manner, Told, What};
 pub(crate) use copies::{put_key, take_key, take_offset};
 pub use lacks::{Given, Lack};
 pub use led::{Led, Need};
 pub use packing::{Lent, Packed, Packing};
+pub(crate) use repair_tracker::RepairTracker;
+pub use verification::{LogCondition, VerifyLogRequest, VerifyLogResponse};

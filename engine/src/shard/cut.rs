@@ -269,7 +269,7 @@ impl<D: Disk> Shard<D> {
             partition.written.iter().rev().map(|s| s.base).filter(|base| *base < to).collect()
         };
         for base in bases {
-            let source = self.source(key, base).await.map_err(|error| not_found(error, to))?;
+            let source = self.open_or_list(key, base).await.map_err(|error| not_found(error, to))?;
             let mut index = self.index_below(&source, to).await?;
             let mut end = self.count_below(&source, to, &mut index).await?;
             if u64::from(index.end()) > end {

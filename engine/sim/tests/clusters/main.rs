@@ -4,6 +4,7 @@
 mod allocator;
 mod clients;
 mod cluster;
+mod corruption;
 mod follower_reads;
 mod join;
 mod reassign;

@@ -21,6 +21,8 @@ pub(in crate::node) enum Cause {
     Unwritable(NodeId),
     #[error("the disk of broker {} is slow", .0.0)]
     Slow(NodeId),
+    #[error("the replica on broker {} is corrupt", .0.0)]
+    Corrupt(NodeId),
     #[error("a follower has caught up, or fallen behind")]
     Followers,
     #[error("it had no leader")]

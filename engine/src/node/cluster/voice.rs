@@ -188,6 +188,12 @@ impl<R: Runtime> Core<R> {
                 Ok(Word::Copies(copies)) => self.receive_copies((from, core), copies),
                 Ok(Word::Copied(copied)) => self.take_answers((from, core), copied),
                 Ok(Word::Lack(lack)) => self.runtime.spawn(self.clone().give((from, core), lack)),
+                Ok(Word::VerifyLog(request)) => {
+                    self.runtime.spawn(self.clone().handle_verify_log((from, core), request))
+                }
+                Ok(Word::LogVerified(response)) => {
+                    self.runtime.spawn(self.clone().handle_log_verified(from, response))
+                }
                 Ok(Word::Given(given)) => self.runtime.spawn(self.clone().put_back((from, core), given)),
                 Err(error) => {
                     tracing::warn!(broker = from.0, %error, "another broker says what this version does not know")

@@ -8,6 +8,7 @@
 //! | 4, 5 | copies, copied | of [replicas](crate::replica), between any cores |
 //! | 6 | ails | u8: 0 it can write nothing, 1 its disk is slow |
 //! | 7, 8 | lack, given | of replicas too, between any cores |
+//! | 35, 36 | verify log, log verified | see [`VerifyLogRequest`]; between any cores, from protocol 4 |
 //! | 9 | here | string host, u16 port where the broker that says it takes connections of others |
 //! | 10 | follow | u64 question · u64 index, u64 term of the last committed entry that is known to a broker without a vote |
 //! | 11 | news | u64 question · i32 leader of the quorum, −1 if none is known · list of i32 voters · u8 what · 0: list of {u64 index, u64 term, u32 length, records} behind that entry · 1: the bytes of a snapshot |
@@ -34,7 +35,9 @@ use crate::io::Address;
 use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
 use crate::metadata::{EncodedEntry, MetadataRecord, Position, ReplicaKey, encode_records};
 use crate::quorum::{Committed, Message};
-use crate::replica::{Copied, Copies, Given, Lack, put_key, take_key, take_offset};
+use crate::replica::{
+    Copied, Copies, Given, Lack, VerifyLogRequest, VerifyLogResponse, put_key, take_key, take_offset,
+};
 use crate::security::AuditEvent;
 use crate::shard::Marker;
 use crate::txn::Producer;
@@ -74,6 +77,10 @@ pub enum Word {
     Lack(Lack),
     /// Some of those.
     Given(Given),
+    /// A corrupt replica asks whether the receiver's is intact.
+    VerifyLog(VerifyLogRequest),
+    /// The response.
+    LogVerified(VerifyLogResponse),
     /// Where the broker that says it takes connections of others.
     Here(Address),
     /// A broker without a vote asks what was committed behind that.
@@ -239,6 +246,14 @@ impl Word {
                 put(8, &[]);
                 given.encode(&mut out);
             }
+            Word::VerifyLog(request) => {
+                put(35, &[]);
+                request.encode(&mut out);
+            }
+            Word::LogVerified(response) => {
+                put(36, &[]);
+                response.encode(&mut out);
+            }
             Word::Here(address) => {
                 put(9, &[]);
                 put_string(&mut out, &address.host);
@@ -350,6 +365,8 @@ impl Word {
             },
             7 => Ok(Word::Lack(Lack::decode(r.0)?)),
             8 => Ok(Word::Given(Given::decode(bytes, 1)?)),
+            35 => VerifyLogRequest::decode(r).map(Word::VerifyLog),
+            36 => VerifyLogResponse::decode(r).map(Word::LogVerified),
             9 => {
                 let address = Address { host: r.string()?, port: r.u16()? };
                 r.end()?;

@@ -1,15 +1,20 @@
 //! The log of a coordinator: its records in a partition of an internal topic, and back.
 
+use std::time::Duration;
+
 use super::machine::{Machine, Unsaved};
 use crate::base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
 use crate::io::Runtime;
 use crate::log::producers::ProducerError;
 use crate::node::core::Core;
 use crate::record::{BatchHeader, EndMarker, Records, payload};
-use crate::shard::{AppendError, Appended, Load, Marker, Purpose, Ticket};
+use crate::shard::{AppendError, Appended, FetchError, Load, Marker, Purpose, Ticket};
 
 /// A batch of a coordinator inflates to at most this: ours are not compressed, Kafka's may be.
 const INFLATED_BYTES_MAX: usize = 64 << 20;
+
+/// How often a loading coordinator checks whether a corrupt range has been repaired.
+const REPAIR_POLL: Duration = Duration::from_millis(200);
 
 /// Why records are not known to be in the log.
 pub(crate) enum NotAppended {
@@ -111,7 +116,7 @@ pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionK
     }
     let mut coordinator = M::empty(&core.catalog());
     let mut log = Load::new(key);
-    while let Some(bytes) = log.next(&core.shard).await.map_err(|e| e.to_string())? {
+    while let Some(bytes) = next_batches(core, key, &mut log).await.map_err(|e| e.to_string())? {
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             let total = header.total_bytes().filter(|&n| n <= rest.len()).ok_or("a batch that is cut")?;
@@ -121,6 +126,29 @@ pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionK
         core.fair(core.begin_work()).await;
     }
     Ok(coordinator)
+}
+
+/// Waits for the repair of corrupt ranges, because skipping them would rewind committed offsets and transaction states.
+async fn next_batches<R: Runtime>(
+    core: &Core<R>,
+    key: PartitionKey,
+    log: &mut Load,
+) -> Result<Option<Vec<u8>>, FetchError> {
+    let epoch = core.shard.bounds(key)?.leader_epoch;
+    loop {
+        match log.next_replicated(&core.shard, |range| core.expects_repair(key, range)).await {
+            Err(error @ FetchError::Repairing(_)) => {
+                if let Some(suppressed) = core.log_limiter.admit(core.monotonic()) {
+                    tracing::warn!(partition = %key, suppressed, "coordinator cannot finish loading: {error}");
+                }
+                core.runtime.sleep(REPAIR_POLL).await;
+                if core.shard.follows(key, epoch) || core.is_stopping() {
+                    return Err(error);
+                }
+            }
+            batches => return batches,
+        }
+    }
 }
 
 fn replay<M: Machine>(coordinator: &mut M, partition: PartitionKey, batch: &[u8]) -> Result<(), String> {

@@ -161,6 +161,9 @@ impl<R: Runtime> Core<R> {
                 Ok(fetched) => fetched,
                 // The next fetch begins there, and is told.
                 Err(_) if !copies.is_empty() => break,
+                Err(FetchError::Fenced(range)) if self.expects_repair(want.key, &range) => {
+                    return Err(FetchError::Repairing(range));
+                }
                 Err(error) => return Err(error),
             };
             // The last read may have seen more than the first: the answer says how far all of it goes.

@@ -113,6 +113,9 @@ impl<R: Runtime> Core<R> {
             Some(_) => {}
             None => return REFUSED,
         }
+        if self.replicas.repairs.borrow().refuses_replication(key, epoch) {
+            return REFUSED;
+        }
         let closed = match copy.manner {
             Manner::Closed(until) if self.shard.may_copy_closed(key) => Some(until),
             _ => None,

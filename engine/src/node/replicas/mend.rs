@@ -1,4 +1,4 @@
-//! What is damaged on one broker is put back from another, which holds the same bytes.
+//! Repairs corrupt ranges in place with the same batches from another replica. If that stalls, `rebuild` takes over.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -6,12 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::state::Place;
+use crate::base::{NodeId, PartitionKey};
 use crate::io::Runtime;
+use crate::log::DamagedRange;
 use crate::node::cluster::word::Word;
 use crate::node::core::Core;
 use crate::record::BatchHeader;
 use crate::replica::{Given, Lack};
-use crate::shard::DamagedPart;
+use crate::shard::RepairError;
 
 /// How often a core looks at what is damaged, and asks for it.
 const ASKED_EVERY: Duration = Duration::from_secs(2);
@@ -23,30 +25,53 @@ const RANGES_AT_ONCE: usize = 16;
 const GIVEN_BYTES: usize = 256 * 1024;
 
 impl<R: Runtime> Core<R> {
-    /// Asks other brokers for what is damaged here, one after the other. It ends only with its job.
+    /// Repairs this core's corrupt replicas from their peers. Runs until its job is stopped.
     pub(in crate::node) async fn mend_damage(self: Rc<Self>) {
-        for turn in 0.. {
+        for round in 0_usize.. {
             self.runtime.sleep(ASKED_EVERY).await;
-            for part in self.shard.damages().into_iter().take(RANGES_AT_ONCE) {
-                if let DamagedPart::Range(key, range) = part {
-                    self.ask_for(Lack { key, first: range.first, end: range.end }, turn);
-                }
+            let corrupt = self.shard.ranges_to_repair();
+            self.replicas.repairs.borrow_mut().retain(|key| corrupt.contains_key(key));
+            // Rotate, so that partitions that cannot be repaired do not starve the others.
+            let rotated = corrupt.iter().cycle().skip(round * RANGES_AT_ONCE % corrupt.len().max(1));
+            for (key, ranges) in rotated.take(RANGES_AT_ONCE.min(corrupt.len())) {
+                self.attempt_repair(*key, ranges);
             }
         }
     }
 
-    /// One that cannot be reached is asked again in a later turn, and the next one before.
-    fn ask_for(&self, lack: Lack, turn: usize) {
+    /// Asks one peer for one range. Successive attempts go through every combination of the two.
+    fn attempt_repair(&self, key: PartitionKey, ranges: &[DamagedRange]) {
         let catalog = self.catalog();
         let image = catalog.image();
-        let Some(state) = image.partition(lack.key) else { return };
-        let may_have = |node: &&_| **node != self.node.id && image.is_live(**node);
-        let others: Vec<_> = state.replicas.iter().filter(may_have).collect();
-        if let Some(&&node) = others.get(turn % others.len().max(1)) {
-            let place = (node, image.core_on(node, state));
-            self.connect(place);
-            let _ = self.peers.send_to(place, Word::Lack(lack).encode());
+        let Some(state) = image.partition(key) else { return };
+        let live = state.replicas.iter().filter(|&&node| node != self.node.id && image.is_live(node));
+        let mut peers: Vec<Place> = live.map(|&node| (node, image.core_on(node, state))).collect();
+        peers.iter().for_each(|&peer| self.connect(peer));
+        // An attempt that cannot be sent must not count towards a rebuild.
+        peers.retain(|&peer| self.peers.connection(peer) != 0);
+        if peers.is_empty() {
+            return;
         }
+        let attempt = self.replicas.repairs.borrow_mut().count_attempt(key);
+        let range = &ranges[attempt / peers.len() % ranges.len()];
+        self.request_range(peers[attempt % peers.len()], key, range);
+        if self.replicas.repairs.borrow().has_stalled(key) {
+            self.request_verification(key, range.first, &peers);
+        }
+    }
+
+    fn request_range(&self, peer: Place, key: PartitionKey, range: &DamagedRange) {
+        let _ =
+            self.peers.send_to(peer, Word::Lack(Lack { key, first: range.first, end: range.end }).encode());
+    }
+
+    /// Whether another replica may still have a corrupt range, so that readers should wait for it. A replica that is down counts.
+    pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &DamagedRange) -> bool {
+        let (catalog, repairs) = (self.catalog(), self.replicas.repairs.borrow());
+        let may_have =
+            |&node: &NodeId| node != self.node.id && !repairs.is_missing_on(key, range.first, node);
+        !self.node.read_only
+            && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
     }
 
     /// Another broker lacks records: it is given the first of them, if they are sound here.
@@ -74,13 +99,23 @@ impl<R: Runtime> Core<R> {
     /// Another broker gives what is damaged here.
     pub(in crate::node) async fn put_back(self: Rc<Self>, place: Place, given: Given) {
         let key = given.key;
-        match self.shard.repair(key, &given.records).await {
+        let repaired = self.shard.repair(key, &given.records).await;
+        if matches!(repaired, Ok(_) | Err(RepairError::Busy)) {
+            self.replicas.repairs.borrow_mut().record_progress(key);
+        }
+        match repaired {
             Ok(None) => {
                 tracing::info!(partition = %key, broker = place.0.0, "damaged records were put back from another broker");
+                if let Some(next) = self.shard.corrupt_ranges(key).first() {
+                    self.request_range(place, key, next);
+                }
             }
-            Ok(Some(rest)) => {
-                let word = Word::Lack(Lack { key, first: rest.first, end: rest.end });
-                let _ = self.peers.send_to(place, word.encode());
+            Ok(Some(rest)) => self.request_range(place, key, &rest),
+            // Unflushed blocks cannot be patched, and an idle core may not take a checkpoint for hours.
+            Err(RepairError::Busy) => {
+                if let Err(error) = self.shard.flush_written().await {
+                    tracing::warn!(partition = %key, %error, "failed to flush segments before a repair");
+                }
             }
             Err(error) => {
                 if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {

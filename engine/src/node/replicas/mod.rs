@@ -10,6 +10,7 @@
 //! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
+//! | `rebuild` | when a corrupt replica is discarded and replicated again |
 //! | `counts` | how many partitions lack a leader or in-sync replicas |
 //! | `survey` | keeps that up for the pages of the broker |
 //!
@@ -22,6 +23,7 @@ pub(crate) mod delete;
 mod doubt;
 pub(crate) mod follow;
 pub(crate) mod mend;
+mod rebuild;
 pub(crate) mod role;
 pub(crate) mod state;
 pub(crate) mod stream;

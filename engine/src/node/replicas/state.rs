@@ -9,7 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counts::PartitionCounts;
 use crate::base::{CoreId, Instant, NodeId, Offset, PartitionKey, Signal};
-use crate::replica::{Copied, Copies, Copy, Led, Lent, Packed};
+use crate::replica::{Copied, Copies, Copy, Led, Lent, Packed, RepairTracker};
 use crate::shard::Ticket;
 
 /// How often a leader looks at followers that had all and had heard all: retention has moved a log's start meanwhile, or a
@@ -42,6 +42,7 @@ pub struct Replicas {
     pub(super) lent: Lent,
     packed: Cell<Packed>,
     pub(super) inboxes: RefCell<BTreeMap<Place, Rc<Inbox>>>,
+    pub(super) repairs: RefCell<RepairTracker>,
     /// Answers that wait for a commit, by its ticket.
     pub(super) answers: RefCell<VecDeque<(Place, Answer)>>,
     /// Up to where readers see those partitions that lack some of it here.

@@ -60,7 +60,7 @@ pub(crate) fn of_fetch(error: &FetchError) -> ErrorCode {
         FetchError::Moved => ErrorCode::NotLeaderOrFollower,
         FetchError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
         FetchError::Unsettled => ErrorCode::OffsetNotAvailable,
-        FetchError::Disk(_) => ErrorCode::KafkaStorageError,
+        FetchError::Disk(_) | FetchError::Repairing(_) => ErrorCode::KafkaStorageError,
         FetchError::Fenced(range) if !range.cause.is_lasting() => ErrorCode::KafkaStorageError,
         FetchError::Damaged(_) | FetchError::Fenced(_) => ErrorCode::CorruptMessage,
     }

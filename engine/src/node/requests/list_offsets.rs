@@ -130,6 +130,13 @@ async fn look_up<R: Runtime>(
                 MAX_TIMESTAMP => core.shard.max_timestamp(key).await?,
                 time => core.shard.offset_for_time(key, time).await?,
             };
+            // The search skips corrupt ranges, and a consumer that seeks to its result would miss their records.
+            for range in core.shard.corrupt_ranges(key) {
+                let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
+                if may_match && core.expects_repair(key, &range) {
+                    return Err(FetchError::Repairing(range));
+                }
+            }
             Ok(found.filter(|found| !committed || found.offset < bounds.last_stable))
         }
     }

@@ -220,6 +220,22 @@ impl<D: Disk> Shard<D> {
         begins.find(|begin| *begin > position)
     }
 
+    /// Opens a segment for reading. If its file is missing, the segment is listed for repair before the error is returned.
+    pub(crate) async fn open_or_list(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+    ) -> Result<SegmentSource<D>, FetchError> {
+        let revision = self.hosted(key)?.revision;
+        let source = self.source(key, base).await;
+        if let Err(FetchError::Disk(error)) = &source
+            && error.fault == DiskFault::NotFound
+        {
+            self.list_unopened(key, revision, base, error.clone())?;
+        }
+        source
+    }
+
     /// A segment whose file is not there, or cannot be opened.
     pub(crate) fn list_unopened(
         &self,

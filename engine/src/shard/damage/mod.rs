@@ -8,9 +8,11 @@
 //! | `scrub_state` | how far that has come |
 //! | `suspect` | a flush failed: what it should have covered is compared and written anew |
 //! | `repair` | damaged records come back from a copy |
+//! | `rebuild` | whether a whole log is intact; discards a corrupt one |
 
 pub(super) mod end;
 pub(super) mod examine;
+mod rebuild;
 pub(super) mod repair;
 pub(super) mod scrub;
 pub(super) mod scrub_state;

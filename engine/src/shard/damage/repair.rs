@@ -5,6 +5,8 @@
 //! bytes are durable and were read back; until then it is fenced as before, so a crash on the way costs only
 //! the work.
 
+use std::collections::BTreeMap;
+
 use super::examine::Look;
 use crate::base::{Offset, PartitionKey};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open};
@@ -29,6 +31,9 @@ pub enum RepairError {
     /// It is not what is missing there.
     #[error(transparent)]
     Misfit(#[from] Misfit),
+    /// This range of a compacted log can only be replaced in one piece.
+    #[error("the batches fill only part of the range, and may have been compacted differently")]
+    Partial,
     /// Retention or the writer is at work there: another try may be made soon.
     #[error("the segment is in use")]
     Busy,
@@ -41,6 +46,31 @@ pub enum RepairError {
 }
 
 impl<D: Disk> Shard<D> {
+    /// The corrupt ranges of each partition that has any. Ranges below the log start only matter where they block compaction.
+    pub(crate) fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<DamagedRange>> {
+        let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for partition in self.inner.state.borrow().flawed() {
+            for range in partition.damages.as_slice() {
+                if range.end > partition.ends.log_start() || partition.settings.cleanup.compacts() {
+                    ranges.entry(partition.key).or_default().push(*range);
+                }
+            }
+        }
+        ranges
+    }
+
+    /// The corrupt ranges of one partition that readers can reach.
+    pub(crate) fn corrupt_ranges(&self, key: PartitionKey) -> Vec<DamagedRange> {
+        let Ok(partition) = self.hosted(key) else { return Vec::new() };
+        partition
+            .damages
+            .as_slice()
+            .iter()
+            .copied()
+            .filter(|range| range.end > partition.ends.log_start())
+            .collect()
+    }
+
     /// Puts batches of a damaged range back, from its first offset on. Gives what is damaged of it still:
     /// `None` if it is served again as a whole.
     ///
@@ -70,9 +100,15 @@ impl<D: Disk> Shard<D> {
         let (range, patch) = {
             let state = self.inner.state.borrow();
             let partition = state.by_key(key).ok_or(RepairError::UnknownPartition)?;
-            let listed = partition.damages.holding(first).filter(|range| range.first == first);
+            let listed =
+                partition.damages.holding(first).filter(|range| range.first == first || partition.gaps);
             let range = *listed.ok_or(RepairError::NotDamaged(first))?;
-            (range, repair::fit(&range, piece, partition.gaps, &partition.epochs)?)
+            let patch = repair::fit(&range, piece, partition.gaps, &partition.epochs)?;
+            // Only an exact fit shows that the peer compacted the range in the same way.
+            if partition.gaps && patch.rest.is_some() && !is_independent_of_compaction(piece, range.first) {
+                return Err(RepairError::Partial);
+            }
+            (range, patch)
         };
         if range.cause == Cause::Missing {
             self.put_file_back(key, range.segment).await?;
@@ -203,6 +239,19 @@ impl<D: Disk> Shard<D> {
             "damaged records were put back from a copy: they are served"
         );
     }
+}
+
+/// Whether these batches hold every offset from `next` on, outside transactions. Other batches may lack a tombstone or marker that
+/// this replica still needs, or hold aborted records that its transaction index no longer lists.
+fn is_independent_of_compaction(mut batches: &[u8], mut next: Offset) -> bool {
+    while let Some(header) = BatchHeader::peek(batches) {
+        next = next.plus(header.record_count().into());
+        if header.attributes().is_transactional() || header.next_offset() != next {
+            return false;
+        }
+        batches = header.total_bytes().and_then(|bytes| batches.get(bytes..)).unwrap_or_default();
+    }
+    true
 }
 
 /// Why a segment cannot be written.

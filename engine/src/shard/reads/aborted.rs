@@ -12,6 +12,7 @@
 use super::fetched::FetchError;
 use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName};
+use crate::log::ProducerTable;
 use crate::log::index::{AbortedIndex, AbortedTxn, Entry, GROUP_ENTRIES};
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
@@ -24,6 +25,18 @@ struct OnDisk {
     /// The offset behind the segment; `None` while it is active.
     end: Option<Offset>,
     index: AbortedIndex,
+}
+
+/// Releases a partition to retention and compaction, even if the fetch that holds it is cancelled.
+struct TendGuard<'a, D: Disk> {
+    shard: &'a Shard<D>,
+    slot: u32,
+}
+
+impl<D: Disk> Drop for TendGuard<'_, D> {
+    fn drop(&mut self) {
+        self.shard.stop_tending(self.slot);
+    }
 }
 
 /// Collects what touches `from..end`, from entries that come in the order of their markers.
@@ -154,10 +167,37 @@ impl<D: Disk> Shard<D> {
                 found.next = before.1;
                 let end = part.end.unwrap_or(self.hosted(key)?.written.end());
                 let producers = self.producers_at(key, part.base, end).await?;
+                self.restore_index(key, part, &producers).await;
                 Ok(producers.aborted_from(found.next).all(|transaction| found.visit(transaction)))
             }
             visited => Ok(visited?),
         }
+    }
+
+    /// Rewrites the `.txnindex` of a closed segment, so that later fetches need not read the whole segment again. The checksums in
+    /// the checkpoint decide whether the reconstructed entries are the original ones.
+    async fn restore_index(&self, key: PartitionKey, part: &OnDisk, producers: &ProducerTable) {
+        let mut bytes = Vec::new();
+        producers.aborted_from(part.base).for_each(|transaction| transaction.write(&mut bytes));
+        let mut groups = bytes.chunks(AbortedTxn::GROUP_BYTES).enumerate();
+        let is_original = bytes.len() == part.index.entries * AbortedTxn::BYTES
+            && part.index.sums.has_any()
+            && groups.all(|(group, entries)| part.index.sums.holds(group, entries));
+        let is_current = self.hosted(key).is_ok_and(|partition| {
+            partition.aborted.of(part.base) == Some(&part.index)
+                && part.end > Some(partition.ends.log_start())
+        });
+        if !is_original || !is_current || self.inner.settings.read_only {
+            return;
+        }
+        let Some(slot) = self.tend(key) else { return };
+        let _tending = TendGuard { shard: self, slot };
+        let file = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));
+        match self.inner.disk.replace(&file, bytes).await {
+            Ok(()) => tracing::info!(%file, "restored a transaction index from its segment"),
+            Err(error) => tracing::warn!(%file, %error, "failed to restore a transaction index"),
+        }
+        self.inner.state.borrow_mut().forget_read(key);
     }
 
     async fn visit_file(

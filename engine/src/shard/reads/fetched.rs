@@ -129,6 +129,9 @@ pub enum FetchError {
     /// The offset lies in a range that is listed as damaged: the next one that can be read is its end.
     #[error("offsets {} to {} are fenced: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
     Fenced(DamagedRange),
+    /// The offset lies in a corrupt range that another replica is expected to supply, so the reader should retry.
+    #[error("offsets {} to {} are corrupt and await repair from another replica", .0.first, .0.end.plus(-1))]
+    Repairing(DamagedRange),
 }
 
 impl FetchError {

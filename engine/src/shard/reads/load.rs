@@ -5,6 +5,7 @@
 //!
 //! | what a read meets | what the load does |
 //! |---|---|
+//! | a corrupt range that another replica may have | stops in front of it, until the caller retries |
 //! | a range of damage | goes on behind it |
 //! | a range that the disk cannot read | asks [`TRIES`] times, [`AGAIN`] apart, and goes on behind it |
 //! | a disk that hangs, or fails otherwise | the same, and then gives up |
@@ -56,6 +57,18 @@ impl Load {
     /// # Errors
     /// The partition is gone, or the disk fails and goes on failing.
     pub async fn next<D: Disk>(&mut self, shard: &Shard<D>) -> Result<Option<Vec<u8>>, FetchError> {
+        self.next_replicated(shard, |_| false).await
+    }
+
+    /// As [`Load::next`], but never skips a range for which the caller `expects_repair`.
+    ///
+    /// # Errors
+    /// Also [`FetchError::Repairing`], after which the load can be continued.
+    pub(crate) async fn next_replicated<D: Disk>(
+        &mut self,
+        shard: &Shard<D>,
+        expects_repair: impl Fn(&DamagedRange) -> bool,
+    ) -> Result<Option<Vec<u8>>, FetchError> {
         loop {
             let bounds = shard.bounds(self.key)?;
             if self.end.is_none() {
@@ -77,6 +90,9 @@ impl Load {
                     }
                     // Nothing was read below the high watermark: somebody else may know why, later.
                     FetchError::OutOfRange(bounds)
+                }
+                Err(FetchError::Fenced(range)) if expects_repair(&range) => {
+                    return Err(FetchError::Repairing(range));
                 }
                 Err(FetchError::Fenced(range)) if range.cause.is_lasting() || self.tries >= TRIES => {
                     self.pass_over(shard, range);

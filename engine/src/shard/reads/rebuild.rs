@@ -109,7 +109,7 @@ impl<D: Disk> Shard<D> {
         to: Offset,
         producers: &mut ProducerTable,
     ) -> Result<(), FetchError> {
-        let source = self.source(key, base).await?;
+        let source = self.open_or_list(key, base).await?;
         self.ask_again(key, base);
         let mut walk = self.walk_from(&source, base).await?;
         // One wrong bit makes an id negative, and never that of nobody.

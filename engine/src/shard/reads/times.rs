@@ -99,7 +99,7 @@ impl<D: Disk> Shard<D> {
                 best.is_none_or(|best| rank(best.timestamp, best.offset) < rank(max.timestamp, *base))
             };
             let Some((base, max)) = next.filter(may_win) else { return Ok(best) };
-            let source = self.source(key, base).await?;
+            let source = self.open_or_list(key, base).await?;
             if max.offset >= from {
                 let walk = self.walk_from(&source, max.offset).await?;
                 let found = self.scan_segment(&source, walk, from, Wanted::Max(max.timestamp)).await?;

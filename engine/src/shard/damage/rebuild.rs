@@ -1,0 +1,101 @@
+//! The storage side of rebuilding a replica: the source verifies its log, and the corrupt replica discards its own.
+
+use super::examine::Look;
+use crate::base::{LeaderEpoch, Offset, PartitionKey};
+use crate::io::Disk;
+use crate::partition::assignment::Role;
+use crate::partition::shown::Shown;
+use crate::partition::stored::PartitionState;
+use crate::shard::cleaner::swap::CHECKPOINTS;
+use crate::shard::cut::CutError;
+use crate::shard::reads::fetched::FetchError;
+use crate::shard::state::Shard;
+
+impl<D: Disk> Shard<D> {
+    /// Reads every segment from disk, bypassing the caches, and returns whether all batches pass their checks. The first corrupt
+    /// range is listed for repair.
+    ///
+    /// # Errors
+    /// The disk failed, or the partition is not in leader epoch `epoch`.
+    pub(crate) async fn verify_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<bool, FetchError> {
+        let end = self.hosted(key)?.written.end();
+        let mut from = Offset::ZERO;
+        loop {
+            {
+                let partition = self.hosted(key)?;
+                let log_start = partition.ends.log_start();
+                if partition.leader_epoch != epoch {
+                    return Err(FetchError::Moved);
+                }
+                if partition.fenced || partition.offline || partition.damages.after(log_start).is_some() {
+                    return Ok(false);
+                }
+                from = from.max(log_start);
+                if from >= end.min(partition.written.end()) {
+                    return Ok(true);
+                }
+            }
+            match self.steady(key, async || self.verify_segment(key, from).await).await {
+                Ok(Some(next)) => from = next,
+                // Retention deleted the segment meanwhile.
+                _ if from < self.bounds(key)?.log_start => {}
+                result => return result.map(|_| false),
+            }
+        }
+    }
+
+    /// Checks a segment from the batch that holds `from`. Returns its end offset, or `None` if it is corrupt.
+    async fn verify_segment(&self, key: PartitionKey, from: Offset) -> Result<Option<Offset>, FetchError> {
+        let base = self.hosted(key)?.written.find(from).map_or(from, |segment| segment.base);
+        let source = self.open_or_list(key, base).await?;
+        let (position, next) = self.sound_start(&source, from).await?;
+        match self.look(&source, position, next, |_, _| self.is_stopping()).await? {
+            Look::Sound { .. } if self.is_stopping() => Err(FetchError::Moved),
+            Look::Sound { .. } => Ok(Some(source.end_offset)),
+            Look::Flawed { position, next, cause } => {
+                let range = self.damaged_range(&source, position, next, cause).await?;
+                self.list(key, source.revision, range);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Replaces a follower's log with the empty log of a new replica. The caller has made sure that the leader of `epoch` is intact
+    /// and that this replica cannot be elected. Do not drop the future before it completes.
+    ///
+    /// # Errors
+    /// As [`Shard::cut`].
+    pub(crate) async fn discard_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<(), CutError> {
+        let slot = self.rest(key).await?;
+        let discarded = self.discard_quiesced(slot, key, epoch).await;
+        self.end_rest(slot);
+        discarded?;
+        // The rebuilt segments reuse file names, so neither checkpoint should describe the old ones.
+        for _ in 0..CHECKPOINTS {
+            self.take_checkpoint().await?;
+        }
+        Ok(())
+    }
+
+    async fn discard_quiesced(
+        &self,
+        slot: u32,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+    ) -> Result<(), CutError> {
+        let mut empty = PartitionState::new(key, epoch);
+        empty.epochs = Default::default();
+        {
+            let partition = self.hosted(key).map_err(|_| CutError::UnknownPartition)?;
+            if partition.role != Role::Follows {
+                return Err(CutError::StaleEpoch { asked: epoch, current: partition.leader_epoch });
+            }
+            (empty.generation, empty.gaps) = (partition.generation + 1, partition.gaps);
+        }
+        self.put_state(slot, empty, epoch, |_| true).await?;
+        if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
+            (partition.shown_before, partition.shown_in_journal) = (Shown::default(), Shown::default());
+        }
+        Ok(())
+    }
+}
