@@ -193,6 +193,8 @@ bugs! {
     ReplayWithoutMarkers,
     /// Compaction leaves what was aborted, and forgets that it was.
     KeepAborted,
+    /// An abort outlives its compacted marker, and covers the producer's later transactions.
+    RememberCompactedAborts,
     /// Transactions that were open where a log is cut are open no more.
     TransactionsNotCut,
     /// Who reads committed records is told of what was aborted by markers that he is given, and of nothing else.

@@ -239,6 +239,8 @@ impl<D: Disk> Partition<D> {
             unclean_until: None,
             captured: Captured::NONE,
         };
+        // The producer state may be older than the last compaction.
+        partition.forget_compacted_aborts();
         partition.settle();
         partition
     }
@@ -440,6 +442,19 @@ impl<D: Disk> Partition<D> {
     fn settle(&mut self) {
         let undecided = self.producers.settle(self.ends.high_watermark(), self.written.end());
         self.ends.settle(undecided);
+    }
+
+    /// Drops cached aborts whose segment has lost its transaction index to compaction. Their records are gone and their markers
+    /// will follow. A consumer that is sent an abort without its marker skips the producer's committed records too.
+    pub(crate) fn forget_compacted_aborts(&mut self) {
+        if planted(Bug::RememberCompactedAborts) {
+            return;
+        }
+        let active = self.segment.index.base();
+        self.producers.forget_aborts(|marker| {
+            let closed = self.written.find(marker).filter(|segment| segment.base < active);
+            closed.is_some_and(|segment| self.aborted.of(segment.base).is_none())
+        });
     }
 
     /// Its active segment is at its end on the disk, and another one begins at `next`.

@@ -332,6 +332,16 @@ fn a_batch_with_more_records_than_its_header_says_stays_and_hides_nothing() {
 }
 
 #[test]
+fn an_abort_ends_at_its_marker_offset_even_if_the_marker_is_not_visited() {
+    let mut log = Log { end: 2, ..Log::default() };
+    log.transactional(7, &[(Some("a"), Some("old"))]).transactional(7, &[(Some("a"), Some("new"))]);
+    log.marker(7, true);
+    let aborted = vec![Aborted { producer: 7, first: Offset(0), marker: Offset(1) }];
+    let (cleaned, ..) = Run { aborted, ..Run::over(&log) }.clean(&log);
+    assert_eq!(cleaned.values(), [(3, Some("new".to_owned()))]);
+}
+
+#[test]
 fn data_of_an_aborted_transaction_goes_and_its_marker_when_nobody_can_need_it() {
     let mut log = Log::default();
     log.add(Codec::None, None, &[(Some("a"), Some("0"))]);
@@ -340,7 +350,7 @@ fn data_of_an_aborted_transaction_goes_and_its_marker_when_nobody_can_need_it() 
     log.transactional(8, &[(Some("b"), Some("1"))]);
     log.marker(8, true);
     log.add(Codec::None, None, &[(Some("z"), Some("1"))]);
-    let aborted = vec![Aborted { producer: 7, first: Offset(1) }];
+    let aborted = vec![Aborted { producer: 7, first: Offset(1), marker: Offset(2) }];
     let run = |log: &Log, now| Run {
         now,
         aborted: aborted.clone(),

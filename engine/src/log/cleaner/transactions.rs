@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::base::Offset;
+use crate::base::{Bug, Offset, planted};
 use crate::record::{BatchHeader, EndMarker};
 
 /// An aborted transaction, as the log's transaction index has it.
@@ -19,6 +19,8 @@ pub struct Aborted {
     pub producer: i64,
     /// The offset of its first record.
     pub first: Offset,
+    /// The offset of its abort marker.
+    pub marker: Offset,
 }
 
 /// Follows the transactions of a log while it is read in order. A map and the rewriting that is decided
@@ -27,8 +29,9 @@ pub struct Aborted {
 pub struct Transactions {
     /// Those not reached yet, by first offset.
     to_come: VecDeque<Aborted>,
-    /// Producers within an aborted one, and whether a batch of it was seen.
-    aborted: FxHashMap<i64, bool>,
+    /// Per producer, the marker offset of its latest aborted transaction, and whether a batch of it was seen. The offset ends
+    /// the transaction, because a walk that starts after the marker never visits it.
+    aborted: FxHashMap<i64, (Offset, bool)>,
     /// Producers of which batches were seen that are not known to be aborted.
     committed: FxHashSet<i64>,
 }
@@ -48,11 +51,13 @@ impl Transactions {
             return false;
         }
         match self.aborted.get_mut(&header.producer_id()) {
-            Some(seen) => {
+            Some((marker, seen))
+                if header.base_offset() < *marker || planted(Bug::RememberCompactedAborts) =>
+            {
                 *seen = true;
                 true
             }
-            None => {
+            _ => {
                 self.committed.insert(header.producer_id());
                 false
             }
@@ -64,7 +69,7 @@ impl Transactions {
         self.reach(header.last_offset());
         match EndMarker::read(header, payload) {
             Some(EndMarker { committed: false, .. }) => {
-                !self.aborted.remove(&header.producer_id()).unwrap_or(false)
+                !self.aborted.remove(&header.producer_id()).is_some_and(|(_, seen)| seen)
             }
             Some(_) => !self.committed.remove(&header.producer_id()),
             // Without its record it tells only its producer's epoch; any other record stays.
@@ -74,7 +79,7 @@ impl Transactions {
 
     fn reach(&mut self, offset: Offset) {
         while let Some(next) = self.to_come.pop_front_if(|next| next.first <= offset) {
-            self.aborted.entry(next.producer).or_insert(false);
+            self.aborted.insert(next.producer, (next.marker, false));
         }
     }
 }

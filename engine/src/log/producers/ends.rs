@@ -102,6 +102,13 @@ impl ProducerTable {
         self.transactions.iter().flat_map(move |transactions| transactions.aborted_from(offset))
     }
 
+    /// Stops reporting the aborted transactions whose marker offset `is_compacted`.
+    pub(crate) fn forget_aborts(&mut self, is_compacted: impl Fn(Offset) -> bool) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.forget_aborts(is_compacted);
+        }
+    }
+
     /// From where on every end of a transaction is remembered.
     #[must_use]
     pub fn ends_known_from(&self) -> Offset {

@@ -103,6 +103,15 @@ impl Transactions {
         self.ended_from(offset).filter_map(Ended::aborted)
     }
 
+    /// Treats the aborts whose marker offset `is_compacted` as markers without a transaction.
+    pub(super) fn forget_aborts(&mut self, is_compacted: impl Fn(Offset) -> bool) {
+        for ended in self.ended.iter_mut().filter(|ended| !ended.committed && is_compacted(ended.marker)) {
+            if let Some(first) = ended.first.take() {
+                self.unsettled.remove(&first);
+            }
+        }
+    }
+
     /// The same as if nothing at or above `offset` had been appended, with what was open there.
     pub(super) fn below(&self, offset: Offset, open: impl Iterator<Item = Offset>) -> Transactions {
         let count = self.ended.partition_point(|ended| ended.marker < offset);

@@ -169,9 +169,10 @@ impl<D: Disk> Shard<D> {
         };
         let _reading = self.begin_reading().await;
         match self.aborted(patient.key, log_start, patient.part.end).await {
-            Ok(aborted) => {
-                Ok(aborted.iter().map(|txn| Aborted { producer: txn.producer, first: txn.first }).collect())
-            }
+            Ok(aborted) => Ok(aborted
+                .iter()
+                .map(|txn| Aborted { producer: txn.producer, first: txn.first, marker: txn.last })
+                .collect()),
             Err(FetchError::Disk(error)) => Err(error.into()),
             // It is gone, or damage was met that is listed now.
             Err(_) => Err(CleanError::Interrupted),

@@ -193,6 +193,7 @@ impl<D: Disk> Shard<D> {
             for segments in [&mut partition.written, &mut partition.head] {
                 assert!(segments.replace(segment, swap.end), "{}: nobody else changes them", swap.key);
             }
+            partition.forget_compacted_aborts();
             partition.cleaned = partition.cleaned.max(cleaned.unwrap_or(Offset::ZERO));
         }
         self.set_swap(slot, SwapState::Settled);
