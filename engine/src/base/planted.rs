@@ -195,6 +195,8 @@ bugs! {
     KeepAborted,
     /// An abort outlives its compacted marker, and covers the producer's later transactions.
     RememberCompactedAborts,
+    /// An append counts as committed once the high watermark passes it, under any leader.
+    CommitUnderAnyEpoch,
     /// Transactions that were open where a log is cut are open no more.
     TransactionsNotCut,
     /// Who reads committed records is told of what was aborted by markers that he is given, and of nothing else.

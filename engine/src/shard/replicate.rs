@@ -358,23 +358,39 @@ impl<D: Disk> Shard<D> {
         state.by_key(key).is_none_or(|p| p.ends.high_watermark() >= p.led_from)
     }
 
-    /// Ends when readers see all that an earlier leader may have shown them, or this broker leads the partition no more.
-    pub async fn until_shown(&self, key: PartitionKey) {
-        let led_from = self.inner.state.borrow().by_key(key).map_or(Offset::ZERO, |p| p.led_from);
-        self.until_committed(key, led_from).await;
+    /// Waits until everything appended so far is committed. Returns false if this broker's leadership ends first.
+    #[must_use]
+    pub async fn until_log_committed(&self, key: PartitionKey) -> bool {
+        let position = self.inner.state.borrow().by_key(key).map(|p| (p.leader_epoch, p.log_end()));
+        let Some((epoch, end)) = position else { return false };
+        self.until_committed(key, epoch, end).await
     }
 
-    /// Ends when every in-sync replica has what is below `end`, or this broker leads the partition no more: then false.
-    pub async fn until_committed(&self, key: PartitionKey, end: Offset) -> bool {
+    /// The epoch under which this broker leads a partition, −1 if it does not, and the high watermark. `None` if the partition
+    /// moved to another core, which commits its whole log first.
+    #[must_use]
+    pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.inner.state.borrow();
+        match state.by_key(key) {
+            Some(p) if p.role != Role::Follows => Some((p.leader_epoch, p.ends.high_watermark())),
+            None if state.left.contains_key(&key) => None,
+            _ => Some((LeaderEpoch(-1), Offset::ZERO)),
+        }
+    }
+
+    /// Waits until the records below `end`, appended under `epoch`, are committed. Returns false once that leadership has ended:
+    /// the records may have been truncated, and the high watermark may cover others at the same offsets.
+    #[must_use]
+    pub async fn until_committed(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) -> bool {
         loop {
             let wait = self.inner.committed.wait();
-            {
-                let state = self.inner.state.borrow();
-                match state.by_key(key) {
-                    Some(p) if p.ends.high_watermark() >= end => return true,
-                    Some(p) if p.role != Role::Follows => {}
-                    _ => return false,
-                }
+            if planted(Bug::CommitUnderAnyEpoch) && self.bounds(key).is_ok_and(|b| b.high_watermark >= end) {
+                return true;
+            }
+            match self.commit_position(key).filter(|(current, _)| *current == epoch) {
+                None => return false,
+                Some((_, high_watermark)) if high_watermark >= end => return true,
+                Some(_) => {}
             }
             wait.await;
         }

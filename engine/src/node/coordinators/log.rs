@@ -72,8 +72,8 @@ async fn until_safe<R: Runtime>(
                 let ticket = appended.ticket;
                 core.shard.until_durable(ticket).await.map_err(|_| NotAppended::InDoubt(ticket))?;
                 // Whoever coordinates next must have it too.
-                let is_committed =
-                    planted(Bug::CommitAlone) || core.shard.until_committed(key, appended.end).await;
+                let is_committed = planted(Bug::CommitAlone)
+                    || core.shard.until_committed(key, appended.leader_epoch, appended.end).await;
                 return if is_committed {
                     Ok(())
                 } else {
@@ -111,8 +111,8 @@ async fn until_safe<R: Runtime>(
 /// What could not be read, in words.
 pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionKey) -> Result<M, String> {
     // An earlier coordinator may have answered for what the high watermark here does not cover yet.
-    if !planted(Bug::LoadUnsettled) {
-        core.shard.until_shown(key).await;
+    if !planted(Bug::LoadUnsettled) && !core.shard.until_log_committed(key).await {
+        return Err("this broker lost the leadership before the log was committed".to_owned());
     }
     let mut coordinator = M::empty(&core.catalog());
     let mut log = Load::new(key);

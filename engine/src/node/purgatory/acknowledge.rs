@@ -25,7 +25,7 @@ impl<R: Runtime> Core<R> {
         let waiting = Waiting { ticket: taken.ticket(), since, then };
         let at_once = match taken.acks() {
             Acks::All { until } => {
-                let now = |key| self.shard.bounds(key).ok().map(|now| (now.leader_epoch, now.high_watermark));
+                let now = |key| self.shard.commit_position(key);
                 let delayed =
                     self.purgatory.borrow_mut().delay_produce(taken.appended(), until, waiting, now);
                 if delayed.is_none() {

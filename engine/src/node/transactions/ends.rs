@@ -142,7 +142,7 @@ impl<R: Runtime> Core<R> {
         }
         for (key, at) in appended {
             let is_safe = self.shard.until_durable(at.ticket).await.is_ok()
-                && self.shard.until_committed(key, at.end).await;
+                && self.shard.until_committed(key, at.leader_epoch, at.end).await;
             let code = if is_safe { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
             marked_as(&mut marked, key, code);
         }
