@@ -197,6 +197,10 @@ bugs! {
     RememberCompactedAborts,
     /// An append counts as committed once the high watermark passes it, under any leader.
     CommitUnderAnyEpoch,
+    /// A follower refuses a leader's batch that begins before its log end.
+    RefuseOverlappingBatch,
+    /// A follower keeps its log although it missed tombstones or markers that the leader has removed.
+    KeepStaleReplica,
     /// Transactions that were open where a log is cut are open no more.
     TransactionsNotCut,
     /// Who reads committed records is told of what was aborted by markers that he is given, and of nothing else.

@@ -12,6 +12,7 @@ use super::share::Share;
 use super::shown::Shown;
 use super::stored::PartitionState;
 use super::tail::{Tail, TailBatch};
+use super::tombstones::TombstoneGuard;
 use crate::base::{Bug, Instant, LeaderEpoch, Now, Offset, PartitionKey, planted};
 use crate::config::TopicSettings;
 use crate::io::Disk;
@@ -89,6 +90,7 @@ pub(crate) struct Partition<D: Disk> {
     pub(crate) gaps: bool,
     /// Everything below was in a round of compaction.
     pub(crate) cleaned: Offset,
+    pub(crate) tombstones: TombstoneGuard,
     /// Retention or compaction is at work on its closed segments: one at a time.
     pub(crate) tended: bool,
     /// Changes when compaction begins and ends to put files in the place of others: what was read of a
@@ -233,6 +235,7 @@ impl<D: Disk> Partition<D> {
             probes: Probes::default(),
             gaps,
             cleaned: state.cleaned,
+            tombstones: TombstoneGuard::new(end),
             tended: false,
             revision: 0,
             swap: SwapState::Settled,
@@ -265,6 +268,7 @@ impl<D: Disk> Partition<D> {
             tended: self.tended,
             revision: self.revision + 1,
             rest: self.rest,
+            tombstones: self.tombstones.moved(self.log_end(), state.segments.end()),
             ..Partition::new(self.leader_epoch, self.settings.clone(), state)
         };
         if self.role != Role::Alone {
@@ -277,6 +281,7 @@ impl<D: Disk> Partition<D> {
     /// Recovery has put everything into its segments: appends go on where those end.
     pub(crate) fn begin(&mut self) {
         self.head = self.written.clone();
+        self.tombstones = TombstoneGuard::new(self.log_end());
         self.check();
     }
 
@@ -377,6 +382,9 @@ impl<D: Disk> Partition<D> {
             self.producers.apply_with(header, end);
         }
         self.epochs.assign(place.leader_epoch, place.base_offset);
+        if header.is_compacted() {
+            self.tombstones.note_removed(header.next_offset());
+        }
         self.relaxed_records =
             if flush { 0 } else { self.relaxed_records + u64::from(header.record_count().unsigned_abs()) };
     }

@@ -16,6 +16,7 @@
 //! | `segment_writer` | its active segment as far as it is written |
 //! | `next_write` | what is written next, and what that changes |
 //! | `copied` | what has come of a closed segment of its leader |
+//! | `tombstones` | which tombstones and transaction markers other replicas still need |
 //! | `cursors` | where readers in sequence stopped, how fast they are, and who comes behind another |
 //! | `probes` | how often a disk that fails is asked again |
 
@@ -33,6 +34,7 @@ pub(crate) mod share;
 pub(crate) mod shown;
 pub(crate) mod stored;
 pub(crate) mod tail;
+pub(crate) mod tombstones;
 
 pub use assignment::{HostedPartition, Role};
 pub use stored::PartitionState;

@@ -174,6 +174,12 @@ impl BatchHeader {
         Offset(self.last_offset().0.wrapping_add(1))
     }
 
+    /// Whether the batch spans more offsets than it has records, as only compaction leaves it.
+    #[must_use]
+    pub fn is_compacted(&self) -> bool {
+        self.record_count() <= self.last_offset_delta()
+    }
+
     /// The batch length field: total − 12. May be anything, negative too.
     #[must_use]
     pub fn batch_length(&self) -> i32 {

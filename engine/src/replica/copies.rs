@@ -6,6 +6,8 @@
 //! |---|---|
 //! | copies | u64 number · list of {topic uuid, i32 partition, i32 leader epoch, u32 turn, u8 manner, with manner 3 i64 end of the segment, i64 offset, i32 epoch of the record before it, i64 high watermark, i64 log start, u32 length, batches} |
 //! | copied | u64 number · list of {topic uuid, i32 partition, u32 turn, u8 what, i32 epoch, i64 offset} |
+//!
+//! From protocol version 4 on, the top two bits of the manner hold [`Tombstones`].
 
 use bytes::Bytes;
 
@@ -24,6 +26,20 @@ pub enum Manner {
     /// As `Follow`, for batches of a closed segment that ends at this offset: they go into a file of their own.
     Closed(Offset),
 }
+
+/// Whether offsets that compaction removed from a copy may have held tombstones or transaction markers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tombstones {
+    /// They did not. Leaders before protocol version 4 always send this.
+    Complete = 0,
+    /// They may have.
+    MayBeMissing = 1,
+    /// They may have, and the leader's log is corrupt before the copy, so the follower must not discard its own.
+    MayBeMissingInCorruptLog = 2,
+}
+
+/// The position of [`Tombstones`] in the manner byte.
+const TOMBSTONES_SHIFT: u32 = 6;
 
 /// Batches for a follower; none where it is only asked how far it is, or told of the high watermark and the log start.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +60,8 @@ pub struct Copy<Records = Bytes> {
     pub high_watermark: Offset,
     /// What is below is deleted.
     pub log_start: Offset,
+    /// What compaction may have removed from the batches.
+    pub tombstones: Tombstones,
     /// Whole batches, in order.
     pub records: Records,
 }
@@ -103,12 +121,14 @@ impl<Records> Copy<Records> {
         put_key(out, self.key);
         out.extend_from_slice(&self.epoch.0.to_be_bytes());
         out.extend_from_slice(&self.turn.to_be_bytes());
+        let manner_at = out.len();
         match self.manner {
             Manner::Follow => out.push(0),
             Manner::Cut => out.push(1),
             Manner::Anew => out.push(2),
             Manner::Closed(end) => out.extend([3].into_iter().chain(end.0.to_be_bytes())),
         }
+        out[manner_at] |= (self.tombstones as u8) << TOMBSTONES_SHIFT;
         out.extend_from_slice(&self.from.0.to_be_bytes());
         out.extend_from_slice(&self.before.0.to_be_bytes());
         out.extend_from_slice(&self.high_watermark.0.to_be_bytes());
@@ -135,11 +155,18 @@ impl Copies {
         let mut r = Reader(bytes.get(skip..).unwrap_or_default());
         let number = r.u64()?;
         let copies = r.list(COPY_BYTES_MIN, |r| {
+            let (key, epoch, turn, manner) = (take_key(r)?, LeaderEpoch(r.i32()?), r.u32()?, r.u8()?);
             Ok(Copy {
-                key: take_key(r)?,
-                epoch: LeaderEpoch(r.i32()?),
-                turn: r.u32()?,
-                manner: match r.u8()? {
+                key,
+                epoch,
+                turn,
+                tombstones: match manner >> TOMBSTONES_SHIFT {
+                    0 => Tombstones::Complete,
+                    1 => Tombstones::MayBeMissing,
+                    2 => Tombstones::MayBeMissingInCorruptLog,
+                    _ => return Err(Malformed::Range),
+                },
+                manner: match manner & ((1 << TOMBSTONES_SHIFT) - 1) {
                     0 => Manner::Follow,
                     1 => Manner::Cut,
                     2 => Manner::Anew,
@@ -237,6 +264,11 @@ mod tests {
             before: LeaderEpoch(-1),
             high_watermark: Offset(60),
             log_start: Offset(10),
+            tombstones: match manner {
+                Manner::Follow => Tombstones::MayBeMissing,
+                Manner::Closed(_) => Tombstones::MayBeMissingInCorruptLog,
+                _ => Tombstones::Complete,
+            },
             records: Bytes::from_static(b"batches"),
         };
         let manners = [Manner::Follow, Manner::Cut, Manner::Anew, Manner::Closed(Offset(90))];

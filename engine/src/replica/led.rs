@@ -230,6 +230,12 @@ impl Led {
         self.followers.iter().filter(counts).all(|f| f.starts >= log_start)
     }
 
+    /// Every follower, in the ISR or not, has the log below this offset.
+    #[must_use]
+    pub fn replicated_end(&self) -> Offset {
+        self.followers.iter().map(|f| f.has.unwrap_or(Offset::ZERO)).min().unwrap_or(self.end)
+    }
+
     /// Followers that could be sent something, with their cores.
     pub fn wanting(&self) -> impl Iterator<Item = (NodeId, CoreId)> {
         self.followers.iter().filter(|follower| self.need(follower).is_some()).map(|f| (f.node, f.core))

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `led` | what a follower is sent next, how far all in-sync replicas are, who joins them and who leaves |
 //! | `copies` | the bytes between a leader and a follower |
+//! | `continuity` | whether a follower can append a copy, or must discard its log first |
 //! | `packing` | which of them leave from the log's memory |
 //! | `lacks` | those between one that has damage and one that has not |
 //! | `verification` | the messages that find an intact replica to rebuild from |
@@ -12,6 +13,7 @@
 //! Invariants: the high watermark never goes back, and is at most the durable end of each in-sync replica and of each that is about
 //! to become one; a replica joins the in-sync ones once it has all that readers have seen.
 
+mod continuity;
 mod copies;
 mod lacks;
 mod led;
@@ -21,7 +23,8 @@ mod repair_tracker;
 mod tests;
 mod verification;
 
-pub use copies::{COPY_BYTES_MAX, Copied, Copies, Copy, Manner, Told, What};
+pub use continuity::Continuity;
+pub use copies::{COPY_BYTES_MAX, Copied, Copies, Copy, Manner, Told, Tombstones, What};
 pub(crate) use copies::{put_key, take_key, take_offset};
 pub use lacks::{Given, Lack};
 pub use led::{Led, Need};

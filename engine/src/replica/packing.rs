@@ -158,6 +158,7 @@ mod tests {
             before: LeaderEpoch(4),
             high_watermark: Offset(60),
             log_start: Offset(10),
+            tombstones: crate::replica::Tombstones::Complete,
             records: vec![Slice::new(buffer.clone(), 0, 2900), Slice::new(buffer.clone(), 2900, 100)],
         };
         let mut packing = Packing::new(Vec::new(), 9, (core, follower), POOL);

@@ -12,6 +12,8 @@
 //! Example: segments 0, 40 and 80 of a log up to 95 are cut at 62. Segment 40 ends with the batch before 62: its last,
 //! partial block stands in the state, as it does in a checkpoint. Segment 80 goes. The next batch begins segment 62.
 
+use std::ops::Range;
+
 use super::rest::Unrest;
 use super::state::{Shard, State};
 use crate::base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
@@ -146,6 +148,25 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// As [`Shard::cut`].
     pub async fn begin_at(&self, key: PartitionKey, at: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
+        self.restart_log(key, at, epoch, |log| !log.contains(&at)).await
+    }
+
+    /// Discards a partition's log and restarts it empty at `at`, which may be any offset. Durable when this returns: do not drop
+    /// it before.
+    ///
+    /// # Errors
+    /// As [`Shard::cut`].
+    pub async fn reset_log(&self, key: PartitionKey, at: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
+        self.restart_log(key, at, epoch, |_| true).await
+    }
+
+    async fn restart_log(
+        &self,
+        key: PartitionKey,
+        at: Offset,
+        epoch: LeaderEpoch,
+        may_discard: impl Fn(Range<Offset>) -> bool,
+    ) -> Result<(), CutError> {
         let slot = self.rest(key).await?;
         let begun = async {
             let mut state = {
@@ -157,13 +178,13 @@ impl<D: Disk> Shard<D> {
                     return Err(CutError::StaleEpoch { asked: epoch, current });
                 }
                 partition.leader_epoch = epoch;
-                if (log_start..log_end).contains(&at) {
+                if !may_discard(log_start..log_end) {
                     return Err(CutError::OutOfRange { asked: at, log_start, log_end });
                 }
                 partition.to_state()
             };
             state.generation += 1;
-            let (is_back, now) = (at < state.log_start, self.inner.now.get());
+            let (is_back, now) = (at < state.segments.end(), self.inner.now.get());
             match is_back {
                 true => state.segments.cut(at, None, now),
                 false => state.segments.skip_to(at, now),

@@ -27,6 +27,7 @@
 //! | `cut` | its log ends earlier |
 //! | `replicate` | other brokers have replicas: what they are given, and what comes from a leader |
 //! | `copied` | closed segments come from a leader, file to file |
+//! | `tombstones` | which tombstones and transaction markers other replicas still need |
 //! | `hand_over` | it goes to another core |
 //! | `append`, `large` | a checked batch gets its place in the open journal frame |
 //! | `producers` | how many of them it remembers |
@@ -68,6 +69,7 @@ mod segments;
 mod settings;
 mod state;
 mod ticket;
+mod tombstones;
 mod transactions;
 mod transfer;
 

@@ -4,7 +4,7 @@ use rustc_hash::FxHashMap;
 
 use super::map::{KeyHash, OffsetMap};
 use crate::base::{Bug, Offset, WallMs, planted};
-use crate::log::ProducerTable;
+use crate::log::{LeaderEpochs, ProducerTable};
 use crate::record::BatchHeader;
 
 /// The last that is known of a producer: its batch with this stays.
@@ -22,6 +22,10 @@ pub struct Round {
     producers: FxHashMap<i64, LastBatch>,
     now: WallMs,
     delete_retention_ms: u64,
+    /// Tombstones and markers from this offset on stay, whatever their delete horizon.
+    removable_end: Offset,
+    /// Where one leader epoch ends and the next begins, ascending.
+    epoch_boundaries: Vec<Offset>,
 }
 
 impl Round {
@@ -33,7 +37,21 @@ impl Round {
             epoch: entry.epoch,
         };
         let producers = producers.sorted().into_iter().map(|(id, entry)| (id, last(entry))).collect();
-        Round { map, producers, now, delete_retention_ms }
+        let (removable_end, epoch_boundaries) = (Offset(i64::MAX), Vec::new());
+        Round { map, producers, now, delete_retention_ms, removable_end, epoch_boundaries }
+    }
+
+    /// Keeps what followers need of a replicated log: tombstones and markers from `removable_end` on, and the batch headers on both
+    /// sides of each leader epoch boundary. Followers learn epochs from headers, and replicas that disagree on them seem to have diverged.
+    pub fn keep_for_followers(&mut self, removable_end: Offset, epochs: &LeaderEpochs) {
+        self.removable_end = removable_end;
+        self.epoch_boundaries = epochs.as_slice().iter().skip(1).map(|epoch| epoch.start).collect();
+    }
+
+    /// Whether a batch is the first or the last of its leader epoch, and followers need to know that.
+    pub(super) fn is_at_epoch_boundary(&self, header: &BatchHeader) -> bool {
+        let is_boundary = |offset| self.epoch_boundaries.binary_search(&offset).is_ok();
+        is_boundary(header.base_offset()) || is_boundary(header.next_offset())
     }
 
     /// The offset after the last one that the round judges.
@@ -58,8 +76,9 @@ impl Round {
 
     /// Whether what waits for a batch's delete horizon stays.
     pub(super) fn before_horizon(&self, header: &BatchHeader) -> bool {
-        !planted(Bug::DropTombstonesEarly)
-            && header.delete_horizon().is_none_or(|horizon| self.now.0 < horizon)
+        let is_expired = header.delete_horizon().is_some_and(|horizon| self.now.0 >= horizon);
+        let is_removable = is_expired && header.next_offset() <= self.removable_end;
+        !is_removable && !planted(Bug::DropTombstonesEarly)
     }
 
     /// The delete horizon of what is first met now, ms.

@@ -10,7 +10,7 @@
 //! | control | a batch of its transaction is left, or its delete horizon is not reached |
 //!
 //! A batch that loses all its records goes with them, unless it is the last data batch of a producer that
-//! is still remembered, or the last of the round: then it stays without records.
+//! is still remembered, the last of the round, or at an epoch boundary of a replicated log: then it stays without records.
 //!
 //! The delete horizon is set, `delete.retention.ms` from now, when a tombstone, or a marker without its
 //! transaction, is first met; a later round removes them (KIP-534).
@@ -51,6 +51,8 @@ pub struct Tally {
     pub batches_changed: u64,
     /// Batches whose records cannot be read: they stay as they are.
     pub batches_unreadable: u64,
+    /// No tombstone or marker at or above this offset expired.
+    pub expired_end: Offset,
 }
 
 /// Decides about the batches of a log, which it must be shown from the first on, in order.
@@ -119,6 +121,9 @@ impl<'a> Survivors<'a> {
         let Survivors { round, transactions, inflater, work } = self;
         let Some(header) = BatchHeader::peek(batch) else { return Fate::Dropped };
         let Ok(count) = u32::try_from(header.record_count()) else { return work.keep_unreadable(batch, out) };
+        if !round.before_horizon(header) {
+            work.tally.expired_end = header.next_offset();
+        }
         let control = header.attributes().is_control();
         // What was aborted goes unread: nobody remembers afterwards that it was.
         let aborted = !control && transactions.on_data(header);
@@ -207,8 +212,9 @@ impl Work {
 
 /// A batch of which no record stays.
 fn without_records(round: &Round, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Fate {
-    let needed =
-        header.producer_id() >= 0 && round.is_last_of_producer(header) || header.next_offset() == round.end();
+    let needed = header.producer_id() >= 0 && round.is_last_of_producer(header)
+        || header.next_offset() == round.end()
+        || round.is_at_epoch_boundary(header);
     if !needed {
         return Fate::Dropped;
     }

@@ -148,6 +148,9 @@ impl<R: Runtime> Core<R> {
         }
         let is_internal = self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
         let purpose = if is_internal { Purpose::Commit } else { Purpose::Produce };
+        if let Err(response) = self.prepare_append(copy, &ends).await {
+            return (response, None);
+        }
         let (mut rest, mut last, mut end) = (&copy.records[..], None, from);
         while !rest.is_empty() {
             let bytes =

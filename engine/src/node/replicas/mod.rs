@@ -7,6 +7,7 @@
 //! | `stream` | what leaves for one core of another broker |
 //! | `follow` | what becomes of copies that come |
 //! | `answer` | when their leader is told of that |
+//! | `continuity` | a follower discards a log that the copies cannot continue |
 //! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
@@ -18,6 +19,7 @@
 //! answered. Followers may have what their leader loses; `shard/replicate` says why that harms nobody.
 
 mod answer;
+mod continuity;
 pub(crate) mod counts;
 pub(crate) mod delete;
 mod doubt;

@@ -162,6 +162,7 @@ impl<R: Runtime> Core<R> {
                         continue;
                     };
                     if let Some(led) = self.replicas.led.borrow_mut().get_mut(&key) {
+                        self.shard.set_replicated_end(key, led.epoch(), led.replicated_end());
                         // First: nobody joins with what is deleted since the last look.
                         led.delete(ends.log_start);
                         let wish = led.tend(now, LAG_MAX, |node| self.replicas.is_slow(node, now));

@@ -11,7 +11,7 @@ use crate::io::{Disk, Runtime, Slice};
 use crate::node::cluster::word::Word;
 use crate::node::core::Core;
 use crate::peer::{Message, PART_BYTES_MAX, Protocols, Unsent};
-use crate::replica::{COPY_BYTES_MAX, Copied, Copy, Led, Manner, Need, Packing};
+use crate::replica::{COPY_BYTES_MAX, Copied, Copy, Led, Manner, Need, Packing, Tombstones, What};
 use crate::shard::FetchError;
 
 /// How often somebody who waits looks whether the connection is another one.
@@ -222,6 +222,10 @@ impl<R: Runtime> Core<R> {
         let mut all = self.replicas.led.borrow_mut();
         let led = all.get_mut(&key).filter(|led| led.epoch() == epoch)?;
         led.sent(place.0, &need, next);
+        let mut tombstones = self.shard.tombstones_from(key, need.from);
+        if tombstones != Tombstones::Complete && self.peers.protocol_to(place) < Protocols::REPLICA_RECOVERY {
+            tombstones = Tombstones::Complete;
+        }
         Some(Copy {
             key,
             epoch,
@@ -231,6 +235,7 @@ impl<R: Runtime> Core<R> {
             before: self.shard.epoch_before(key, need.from),
             high_watermark: ends.high_watermark,
             log_start: ends.log_start,
+            tombstones,
             records,
         })
     }
@@ -249,6 +254,10 @@ impl<R: Runtime> Core<R> {
                 self.replicas.stir(told.key, led, || now);
                 let common = |last, end| self.shard.common_end(told.key, last, end);
                 led.told(place.0, (told.turn, told.what), common, ends.log_start, now);
+                // A follower that fell back counts at once; progress can wait for the periodic check.
+                if !matches!(told.what, What::Taken(_)) {
+                    self.shard.set_replicated_end(told.key, led.epoch(), led.replicated_end());
+                }
             }
             self.spread(told.key);
         }

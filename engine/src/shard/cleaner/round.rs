@@ -11,6 +11,7 @@ use crate::log::cleaner::{
 };
 use crate::log::names::SegmentFile;
 use crate::log::scan::Damaged;
+use crate::partition::assignment::Role;
 use crate::partition::hosted::Rest;
 use crate::shard::health::space::SpaceLevel;
 use crate::shard::reads::fetched::FetchError;
@@ -75,7 +76,17 @@ impl<D: Disk> Shard<D> {
             let mut state = self.inner.state.borrow_mut();
             let partition = state.partition(patient.slot).ok_or(CleanError::Interrupted)?;
             let settings = partition.settings.clone();
-            let round = Round::new(map, &partition.producers, believed, settings.delete_retention_ms);
+            let mut round = Round::new(map, &partition.producers, believed, settings.delete_retention_ms);
+            // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to copy
+            // during that round cannot receive the older record alone.
+            let mut removable_end = patient.part.from;
+            if partition.role == Role::Leads {
+                removable_end =
+                    removable_end.min(partition.tombstones.replicated_end(partition.leader_epoch));
+            }
+            if partition.role != Role::Alone {
+                round.keep_for_followers(removable_end, &partition.epochs);
+            }
             let (noted, end) = (round.end(), patient.part.end);
             if noted > end {
                 return Err(CleanError::Beyond { noted, end });
@@ -94,6 +105,9 @@ impl<D: Disk> Shard<D> {
             let is_last = group.end >= round.end();
             match written {
                 Ok(Some(segment)) => {
+                    if let Some(partition) = self.inner.state.borrow_mut().partition(patient.slot) {
+                        partition.tombstones.note_removed(survivors.tally().expired_end);
+                    }
                     let swap = Swap { segment: Some(segment), ..swap };
                     let cleaned = is_last.then_some(round.end());
                     if !self.swap_segments(patient.slot, &swap, cleaned).await {

@@ -1,0 +1,111 @@
+//! Whether the leader's batches can continue a follower's log that ends where the copy begins.
+
+use super::copies::{Copy, Tombstones};
+use crate::base::{Bug, Offset, planted};
+use crate::record::BatchHeader;
+
+/// What a follower does with a copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Continuity {
+    /// Appends it.
+    Append,
+    /// Restarts its log at this offset and appends the copy there. The leader's log starts inside the first batch, and batches are
+    /// stored whole.
+    RestartAt(Offset),
+    /// Discards its log and asks for the leader's from the start.
+    Rebuild,
+    /// Refuses it. The log needs a rebuild, but may hold the only intact copy of some records.
+    AwaitRepair,
+}
+
+impl Continuity {
+    /// Judges a copy. `is_copied_from_leader` says whether the follower's whole log came from this leader in this epoch, in which case
+    /// the leader has kept every tombstone and marker that the follower needs.
+    #[must_use]
+    pub fn of(copy: &Copy, is_copied_from_leader: impl FnOnce() -> bool) -> Continuity {
+        let Some(first) = BatchHeader::peek(&copy.records) else { return Continuity::Append };
+        let base = first.base_offset();
+        let overlaps = (Offset::ZERO..copy.from).contains(&base)
+            && copy.from <= first.last_offset()
+            && !planted(Bug::RefuseOverlappingBatch);
+        if overlaps && base <= copy.log_start {
+            return Continuity::RestartAt(base);
+        }
+        let may_be_stale = copy.tombstones != Tombstones::Complete
+            && skips_offsets(copy)
+            && !is_copied_from_leader()
+            && !planted(Bug::KeepStaleReplica);
+        // Any other overlap comes from an empty batch that fills a compacted range, or from an earlier leader's higher log start.
+        match copy.tombstones {
+            _ if !overlaps && !may_be_stale => Continuity::Append,
+            Tombstones::MayBeMissingInCorruptLog => Continuity::AwaitRepair,
+            Tombstones::Complete | Tombstones::MayBeMissing => Continuity::Rebuild,
+        }
+    }
+}
+
+/// Whether compaction removed any record from the offsets that a copy covers.
+fn skips_offsets(copy: &Copy) -> bool {
+    let (mut rest, mut next) = (&copy.records[..], copy.from);
+    while let Some(header) = BatchHeader::peek(rest) {
+        if header.base_offset() > next || header.is_compacted() {
+            return true;
+        }
+        next = header.next_offset();
+        rest = header.total_bytes().and_then(|bytes| rest.get(bytes..)).unwrap_or_default();
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Continuity::{Append, AwaitRepair, Rebuild, RestartAt};
+    use super::Tombstones::{Complete, MayBeMissing, MayBeMissingInCorruptLog};
+    use super::*;
+    use crate::base::{LeaderEpoch, PartitionKey, TopicId};
+    use crate::record::{BatchBuilder, Codec, gap_batch};
+    use crate::replica::Manner;
+
+    const EPOCH: LeaderEpoch = LeaderEpoch(1);
+
+    fn batch(base: i64, end: i64) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(Codec::None);
+        for _ in base..end {
+            builder.push(0, None, None, &[]);
+        }
+        let mut batch = builder.finish();
+        BatchHeader::peek_mut(&mut batch).expect("a batch").stamp(Offset(base), EPOCH);
+        batch
+    }
+
+    #[test]
+    fn a_log_is_discarded_only_if_the_copy_cannot_continue_it() {
+        let gap = |base, end| gap_batch(Offset(base), Offset(end), EPOCH);
+        let cases = [
+            (vec![], MayBeMissing, false, Append),
+            (vec![batch(10, 12), batch(12, 13)], MayBeMissing, false, Append),
+            (vec![batch(10, 12), batch(13, 14)], MayBeMissing, false, Rebuild),
+            (vec![gap(10, 11)], MayBeMissing, false, Rebuild),
+            (vec![batch(11, 12)], MayBeMissing, true, Append),
+            (vec![batch(11, 12)], Complete, false, Append),
+            (vec![batch(11, 12)], MayBeMissingInCorruptLog, false, AwaitRepair),
+            (vec![batch(4, 12)], Complete, false, RestartAt(Offset(4))),
+            (vec![gap(8, 12)], Complete, false, Rebuild),
+        ];
+        for (case, (batches, tombstones, is_copied, expected)) in cases.into_iter().enumerate() {
+            let copy = Copy {
+                key: PartitionKey { topic: TopicId::ZERO, index: 0 },
+                epoch: EPOCH,
+                turn: 0,
+                manner: Manner::Follow,
+                from: Offset(10),
+                before: EPOCH,
+                high_watermark: Offset(20),
+                log_start: Offset(5),
+                tombstones,
+                records: batches.concat().into(),
+            };
+            assert_eq!(Continuity::of(&copy, || is_copied), expected, "case {case}");
+        }
+    }
+}

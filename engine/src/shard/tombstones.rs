@@ -1,0 +1,45 @@
+//! Connects replication to each partition's `TombstoneGuard`, whose module explains the rules.
+
+use super::state::Shard;
+use crate::base::{LeaderEpoch, Offset, PartitionKey};
+use crate::io::Disk;
+use crate::replica::Tombstones;
+
+impl<D: Disk> Shard<D> {
+    /// Lets the leader of `epoch` remove tombstones and markers below `end`, which all its followers have. A lower `end` must be
+    /// reported before batches are read for the follower that fell back.
+    pub fn set_replicated_end(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) {
+        let mut state = self.inner.state.borrow_mut();
+        if let Some(partition) = state.slot(key).and_then(|slot| state.partition(slot)) {
+            partition.tombstones.note_replicated(epoch, end);
+        }
+    }
+
+    /// What batches that were read from `from` on may lack. Call it after the read, since compaction runs concurrently.
+    pub(crate) fn tombstones_from(&self, key: PartitionKey, from: Offset) -> Tombstones {
+        let state = self.inner.state.borrow();
+        match state.by_key(key).filter(|partition| !partition.tombstones.is_complete_from(from)) {
+            None => Tombstones::Complete,
+            Some(partition) if partition.damages.as_slice().iter().any(|range| range.first < from) => {
+                Tombstones::MayBeMissingInCorruptLog
+            }
+            Some(_) => Tombstones::MayBeMissing,
+        }
+    }
+
+    /// Records that an empty log is about to be filled by the leader of `epoch`.
+    pub(crate) fn note_empty_follower(&self, key: PartitionKey, epoch: LeaderEpoch) {
+        let mut state = self.inner.state.borrow_mut();
+        // An open transaction outlives its deleted records, and still needs its marker.
+        if let Some(partition) = state.slot(key).and_then(|slot| state.partition(slot))
+            && partition.producers.open_len() == 0
+        {
+            partition.tombstones.note_empty(epoch);
+        }
+    }
+
+    /// Whether the whole log was copied from the leader of `epoch`.
+    pub(crate) fn is_copied_from(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.inner.state.borrow().by_key(key).is_some_and(|p| p.tombstones.is_copied_from(epoch))
+    }
+}
