@@ -63,7 +63,8 @@ pub enum AppendError {
     /// Another core has it now, or soon, or another broker: clients look again (NOT_LEADER_OR_FOLLOWER).
     #[error("the partition is not led on this core any more")]
     Moved,
-    /// The core's journal or the partition's disk failed, or the shard is read only (KAFKA_STORAGE_ERROR).
+    /// The core's journal or the partition's disk failed, the shard is read only, or the producer must first retry a batch that
+    /// got a storage error (KAFKA_STORAGE_ERROR).
     #[error("the partition is offline")]
     Offline,
     /// There is too little space on the disk (KAFKA_STORAGE_ERROR).
@@ -149,7 +150,7 @@ impl<D: Disk> Shard<D> {
         let inner = &self.inner;
         inner.now.set(now);
         if inner.is_offline() || inner.draining.get() || inner.settings.read_only {
-            return Err(AppendError::Offline);
+            return Err(inner.state.borrow_mut().refuse(whose, key, batch, AppendError::Offline));
         }
         let mut guard = inner.state.borrow_mut();
         let state = &mut *guard;
@@ -169,19 +170,14 @@ impl<D: Disk> Shard<D> {
                 }
                 Ok(appended)
             }
-            Err(error) => {
-                if error == AppendError::NoRoom {
-                    state.stats.appends_waited += 1;
-                    drop(guard);
-                    inner.written.notify();
-                } else if let (Whose::Here(..), Some(header)) = (whose, BatchHeader::peek(batch))
-                    && !matches!(error, AppendError::LargerThanSegment { .. })
-                {
-                    drop(guard);
-                    self.refuse(key, header);
-                }
-                Err(error)
+            Err(AppendError::NoRoom) => {
+                state.stats.appends_waited += 1;
+                drop(guard);
+                inner.written.notify();
+                Err(AppendError::NoRoom)
             }
+            Err(error @ AppendError::LargerThanSegment { .. }) => Err(error),
+            Err(error) => Err(state.refuse(whose, key, batch, error)),
         }
     }
 
@@ -264,6 +260,28 @@ fn is_large<D: Disk>(batch: &[u8], disk: &D) -> bool {
 }
 
 impl<D: Disk> State<D> {
+    /// Remembers a refused batch that may be retried, and returns the error for its producer.
+    fn refuse(&mut self, whose: Whose, key: PartitionKey, batch: &[u8], error: AppendError) -> AppendError {
+        let partition = self.slot(key).and_then(|slot| self.partitions[slot as usize].as_deref_mut());
+        let (Whose::Here(..), Some(partition), Some(header)) = (whose, partition, BatchHeader::peek(batch))
+        else {
+            return error;
+        };
+        partition.producers.refuse(header);
+        match error {
+            AppendError::NoSpace | AppendError::Offline => {
+                self.storage_refusals.note(key, &partition.producers, header);
+                error
+            }
+            AppendError::Producer(ProducerError::OutOfOrder { .. })
+                if self.storage_refusals.blocks(key, &partition.producers, header) =>
+            {
+                AppendError::Offline
+            }
+            _ => error,
+        }
+    }
+
     /// Whether the last batch with memory beside the pool has left it, up to readers. If it was not written yet, that
     /// is due now.
     fn large_has_left(&mut self, durable: u64) -> bool {

@@ -31,6 +31,7 @@
 //! | `hand_over` | it goes to another core |
 //! | `append`, `large` | a checked batch gets its place in the open journal frame |
 //! | `producers` | how many of them it remembers |
+//! | `storage_refusals` | which error follows a batch that the disk could not take |
 //! | `ticket`, `changes` | when it may be acknowledged, and who else should look |
 //! | `journal` | makes it durable |
 //! | `segments` | copies it to its segment, and deletes that in the end |
@@ -68,6 +69,7 @@ mod rest;
 mod segments;
 mod settings;
 mod state;
+mod storage_refusals;
 mod ticket;
 mod tombstones;
 mod transactions;

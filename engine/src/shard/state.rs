@@ -14,6 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::large::Large;
 use super::settings::{CoreState, ShardSettings};
+use super::storage_refusals::StorageRefusals;
 use crate::base::{CoreId, Now, PartitionKey, Signal};
 use crate::config::CleanerSettings;
 use crate::io::Disk;
@@ -123,6 +124,7 @@ pub(crate) struct State<D: Disk> {
     pub(super) reading: ReadingState<D>,
     pub(super) health: HealthState,
     pub(super) remembered: Remembered,
+    pub(super) storage_refusals: StorageRefusals,
     /// Some partition is, or was, damaged, fenced or offline: else nobody looks through ten thousand for one.
     pub(super) had_flaws: bool,
 }
@@ -201,6 +203,7 @@ impl<D: Disk> Shard<D> {
             reading: ReadingState::default(),
             health: HealthState::new(settings.space),
             remembered: Remembered::default(),
+            storage_refusals: StorageRefusals::default(),
             had_flaws: false,
         };
         for (hosted, partition) in core.partitions {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use engine::base::{LeaderEpoch, Offset};
+use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use engine::config::TopicSettings;
 use engine::io::{Disk, DiskFault, DiskResult, FileName};
 use engine::metadata::{AppendError as MetadataError, ConfigResource, MetadataRecord};
 use engine::partition::HostedPartition;
-use engine::record::BatchHeader;
+use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{
     AppendError, DeleteRecords, Purpose, RecoveryError, Shard, ShardSettings, SpaceLevel, SpaceLimits,
 };
@@ -134,6 +134,35 @@ async fn used(disk: &SimDisk) -> u64 {
 
 fn set_capacity(world: &World, bytes: Option<u64>) {
     world.faults(|f| f.capacity = bytes);
+}
+
+#[test]
+fn batches_after_a_storage_error_get_a_storage_error_until_it_is_retried() {
+    World::new(1).run(async |w| {
+        let shard = open_watched(&w, &small_segments(), limits()).await;
+        let send = |producer, sequence| {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.set_producer(ProducerId(producer), ProducerEpoch(0), sequence);
+            builder.push(1_000, None, Some(b"value"), &[]);
+            shard.append(w.now(), key(0), &builder.finish()).map(drop)
+        };
+        // The partition knows only the first of these producers.
+        let next = [(1, 1), (2, 0)];
+        assert_eq!(send(1, 0), Ok(()));
+        set_capacity(&w, Some(used(&w.disk(POOL)).await + MIB));
+        w.sleep(Duration::from_secs(5)).await;
+        for (producer, sequence) in next {
+            assert_eq!(send(producer, sequence), Err(AppendError::NoSpace));
+            assert_eq!(send(producer, sequence + 1), Err(AppendError::Offline));
+        }
+        set_capacity(&w, None);
+        w.sleep(Duration::from_secs(15)).await;
+        for (producer, sequence) in next {
+            assert_eq!(send(producer, sequence + 2), Err(AppendError::Offline), "it was still in flight");
+            assert_eq!(send(producer, sequence), Ok(()));
+            assert!(matches!(send(producer, sequence + 2), Err(AppendError::Producer(_))), "a real gap");
+        }
+    });
 }
 
 #[test]
