@@ -93,7 +93,7 @@ pub(crate) async fn serve<R: Runtime>(
         Some(id) if refused_id.is_none() => {
             Box::pin(core.admit(&core.catalog(), id, version, &request, &permit)).await
         }
-        _ => Admissions::new(),
+        _ => Admissions::default(),
     };
     let Present { now, later_max_ms } = core.shard.present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
@@ -223,7 +223,7 @@ impl<R: Runtime> Shared<'_, R> {
                 return Outcome::Refused { code: errors::of_batch(&error), error: Some(error) };
             }
         };
-        let verification = match self.admissions.get(&key) {
+        let verification = match self.admissions.get(key, &batch) {
             Some(Ok(verification)) => *verification,
             Some(Err(code)) => {
                 Box::pin(self.note_refused(at, key, &batch)).await;

@@ -27,8 +27,27 @@ const VERSION_THAT_ADDS: i16 = 12;
 /// The first whose clients know TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 
-/// What a request's transaction allows for each partition.
-pub(crate) type Admissions = BTreeMap<PartitionKey, Result<Option<Verification>, ErrorCode>>;
+/// The coordinator's verdict on a batch: its verification, if it needs one, or the error for its producer.
+type Admission = Result<Option<Verification>, ErrorCode>;
+
+/// The verdicts for one request. It may name a partition more than once, so each is bound to a producer id and epoch.
+#[derive(Default)]
+pub(crate) struct Admissions(BTreeMap<(PartitionKey, i64, i16), Admission>);
+
+impl Admissions {
+    fn insert(&mut self, wanted: &Wanted, admission: Admission) {
+        self.0.insert(Self::key(wanted.key, &wanted.header), admission);
+    }
+
+    /// The verdict on a batch for this partition, if it is transactional.
+    pub(crate) fn get(&self, key: PartitionKey, batch: &[u8]) -> Option<&Admission> {
+        self.0.get(&Self::key(key, BatchHeader::peek(batch)?))
+    }
+
+    fn key(partition: PartitionKey, header: &BatchHeader) -> (PartitionKey, i64, i16) {
+        (partition, header.producer_id(), header.producer_epoch())
+    }
+}
 
 /// A partition that a request writes to in its transaction.
 struct Wanted {
@@ -91,12 +110,12 @@ impl<R: Runtime> Core<R> {
                 by_core.entry(self.node.core_of(state)).or_default().push(wanted);
             }
         }
-        let mut admissions = Admissions::new();
+        let mut admissions = Admissions::default();
         let mut asked: BTreeMap<(i64, i16), Vec<Wanted>> = BTreeMap::new();
         for (at, wanted) in by_core {
             for one in self.call(at, |core| async move { core.verifications(wanted) }).await {
                 if one.verification.is_none() {
-                    admissions.insert(one.key, Ok(None));
+                    admissions.insert(&one, Ok(None));
                 } else {
                     let producer = (one.header.producer_id(), one.header.producer_epoch());
                     asked.entry(producer).or_default().push(one);
@@ -120,7 +139,7 @@ impl<R: Runtime> Core<R> {
                     false => one.verification.map(|asked| asked.by(confirmed.coordinator_epoch)),
                 };
                 let is_in = code == ErrorCode::None;
-                admissions.insert(one.key, if is_in { Ok(verification) } else { Err(told(code, version)) });
+                admissions.insert(&one, if is_in { Ok(verification) } else { Err(told(code, version)) });
             }
         }
         admissions
