@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::ask::{Answer, Producer, TransactionError};
-use super::state::{BUMPS, EPOCH_LAST, NO_EPOCH, NOBODY, State, Transaction};
+use super::state::{BUMPS, EPOCH_LAST, EPOCH_RETIRED, NO_EPOCH, NOBODY, State, Transaction};
 
 /// What topics and partitions of one transaction may take in its record, bytes: each change of it writes all of them.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
@@ -82,15 +82,15 @@ pub(super) fn begin(
             if known.epoch != old.last_producer_epoch {
                 return Err(TransactionError::ProducerFenced);
             }
-            return Ok(Move::Becomes(next));
+            if old.producer_epoch != EPOCH_RETIRED {
+                return Ok(Move::Becomes(next));
+            }
         }
         Some(known) => next.last_producer_epoch = known.epoch,
         None => next.last_producer_epoch = NO_EPOCH,
     }
     if old.is_exhausted() {
-        next.previous_producer_id = old.producer_id;
-        next.producer_id = fresh.ok_or(TransactionError::NeedsProducerId)?;
-        next.producer_epoch = 0;
+        next = next.rotated(fresh)?;
     } else {
         next.producer_epoch += 1;
     }
@@ -100,7 +100,7 @@ pub(super) fn begin(
 /// A transaction that its producer has not ended is aborted, and the producer has no say any more.
 pub(super) fn fenced(old: &Transaction, level: i16, now_ms: i64) -> Transaction {
     Transaction {
-        producer_epoch: old.producer_epoch + 1,
+        producer_epoch: old.producer_epoch.saturating_add(1),
         // From version 2 on it may go on under the new epoch, unless somebody else begins.
         last_producer_epoch: if level >= BUMPS { old.producer_epoch } else { NO_EPOCH },
         state: State::PrepareAbort,
@@ -130,6 +130,9 @@ pub(super) fn add(
         return Ok(Move::Waits);
     }
     let is_open = old.state == State::Ongoing;
+    if !is_open && producer.epoch == EPOCH_RETIRED {
+        return Err(TransactionError::ProducerFenced);
+    }
     if is_open && partitions.iter().all(|partition| old.partitions.contains(partition)) {
         return Ok(Move::Stays(Ok(producer)));
     }
@@ -205,11 +208,17 @@ pub(super) fn end_and_bump(
         && old.producer_id == producer.id
         && old.producer_epoch == producer.epoch.saturating_add(1);
     let was_renamed = old.previous_producer_id == producer.id
-        && producer.epoch == EPOCH_LAST
+        && producer.epoch >= EPOCH_LAST
         && old.producer_epoch == 0
         && !matches!(old.state, State::Ongoing | State::Empty);
     if was_bumped && old.state != State::Ongoing && old.state != State::Empty || was_renamed {
-        return ended_before(old, committed);
+        return match ended_before(old, committed)? {
+            // A timeout used up the last epoch, and had no new producer id at hand.
+            Move::Stays(_) if old.producer_epoch == EPOCH_RETIRED => {
+                Ok(Move::Becomes(Transaction { updated_ms: now_ms, ..old.clone() }.rotated(fresh)?))
+            }
+            repeated => Ok(repeated),
+        };
     }
     let old = check(Some(old), producer)?;
     // To abort nothing is how a producer that failed gets its next epoch.
@@ -222,7 +231,7 @@ pub(super) fn end_and_bump(
     let next_producer_id =
         if old.is_exhausted() { fresh.ok_or(TransactionError::NeedsProducerId)? } else { NOBODY };
     Ok(Move::Becomes(Transaction {
-        producer_epoch: old.producer_epoch + 1,
+        producer_epoch: old.producer_epoch.saturating_add(1),
         last_producer_epoch: old.producer_epoch,
         next_producer_id,
         state: if committed { State::PrepareCommit } else { State::PrepareAbort },

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::ask::{Ending, Producer};
+use super::ask::{Ending, Producer, TransactionError};
 
 /// No producer id.
 pub(super) const NOBODY: i64 = -1;
@@ -12,6 +12,9 @@ pub(super) const NO_EPOCH: i16 = -1;
 
 /// A producer with this epoch gets no other: the next one is left for whoever has to fence it.
 pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
+
+/// The epoch of a producer id's final markers. It is never handed out and begins no transaction, but earlier releases did both.
+pub(super) const EPOCH_RETIRED: i16 = i16::MAX;
 
 /// The `transaction.version` from which on each end raises the epoch (KIP-890).
 pub(super) const BUMPS: i16 = 2;
@@ -110,13 +113,20 @@ impl Transaction {
         self.producer_epoch >= EPOCH_LAST
     }
 
+    /// The same under the `fresh` producer id, at epoch 0.
+    pub(super) fn rotated(self, fresh: Option<i64>) -> Result<Transaction, TransactionError> {
+        let producer_id = fresh.ok_or(TransactionError::NeedsProducerId)?;
+        Ok(Transaction { producer_id, producer_epoch: 0, previous_producer_id: self.producer_id, ..self })
+    }
+
     /// What is to be written to its partitions, while it ends.
     pub(super) fn ending(&self, transactional_id: &str) -> Option<Ending> {
         self.state.is_ending().then(|| Ending {
             transactional_id: transactional_id.to_owned(),
             producer: self.producer(),
             committed: self.state == State::PrepareCommit,
-            version: if self.client_version >= BUMPS { 2 } else { 0 },
+            // Under version 2 a partition refuses a marker that does not raise the epoch of its open transaction.
+            version: if self.client_version >= BUMPS && self.producer_epoch != EPOCH_RETIRED { 2 } else { 0 },
             partitions: self.partitions.iter().cloned().collect(),
         })
     }

@@ -6,7 +6,7 @@ use wire::DecodeError;
 use wire::stored::transaction::{Partitions, TransactionKey, TransactionValue};
 
 use super::ask::Record;
-use super::state::{NO_EPOCH, State, Transaction};
+use super::state::{EPOCH_RETIRED, NO_EPOCH, State, Transaction};
 
 /// What a transactional id is from now on; `None`: forgotten.
 pub(super) fn record(transactional_id: &str, transaction: Option<&Transaction>) -> Record {
@@ -49,7 +49,8 @@ pub(super) fn read(value: &[u8]) -> Result<Option<Transaction>, DecodeError> {
     }
     Ok(Some(Transaction {
         producer_id: value.producer_id,
-        producer_epoch: value.producer_epoch,
+        // Earlier releases let the epoch wrap around.
+        producer_epoch: if value.producer_epoch < 0 { EPOCH_RETIRED } else { value.producer_epoch },
         last_producer_epoch: NO_EPOCH,
         previous_producer_id: value.previous_producer_id,
         next_producer_id: value.next_producer_id,

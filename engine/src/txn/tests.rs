@@ -289,6 +289,48 @@ fn the_last_epoch_is_followed_by_another_producer_id() {
     }
 }
 
+/// A coordinator that loads a transaction with one partition in this state and epoch.
+fn loaded_at(state: State, epoch: i16) -> (World, Producer) {
+    let mut world = World::new();
+    let first = world.begin(None).unwrap();
+    world.add(first, 0, true).unwrap();
+    let known = world.coordinator.describe(ID).unwrap().clone();
+    world.log.push(super::stored::record(ID, Some(&Transaction { producer_epoch: epoch, state, ..known })));
+    (world.restarted(), Producer { epoch, ..first })
+}
+
+#[test]
+fn a_timeout_at_the_last_epoch_rotates_the_producer_id() {
+    for (epoch, aborts) in [(i16::MAX - 1, true), (i16::MAX - 1, false), (i16::MAX, true), (i16::MAX, false)]
+    {
+        let (mut world, old) = loaded_at(State::Ongoing, epoch);
+        world.pass(Duration::from_millis(TIMEOUT_MS as u64));
+        let retired = Producer { epoch: i16::MAX, ..old };
+        assert_eq!(world.finish()[0].producer, retired);
+        assert_eq!(world.end(old, true, true), Err(TransactionError::InvalidTxnState));
+        assert_eq!(world.add(retired, 0, true), Err(TransactionError::ProducerFenced));
+        let mut recover = || if aborts { world.end(old, false, true) } else { world.begin(Some(old)) };
+        let new = recover().unwrap();
+        assert!(new.id != old.id && new.epoch == 0, "{new:?}");
+        assert_eq!(recover(), Ok(new), "a retry");
+        assert_eq!(world.restarted().add(new, 0, true), Ok(new));
+    }
+}
+
+#[test]
+fn transactions_stored_with_an_overflowed_epoch_still_end() {
+    for (state, epoch) in [(State::Ongoing, i16::MAX), (State::PrepareCommit, i16::MIN)] {
+        let (mut world, old) = loaded_at(state, epoch);
+        if state == State::Ongoing {
+            assert_eq!(world.end(old, true, true).map(|new| new.epoch), Ok(0));
+        }
+        let ending = world.finish().remove(0);
+        assert_eq!((ending.producer.epoch, ending.committed, ending.version), (i16::MAX, true, 0));
+        let new = world.begin(None).unwrap();
+        assert!(new.id != old.id && new.epoch >= 0, "{new:?}");
+    }
+}
+
 /// A broker that others do not hear any more does not know what a later coordinator has decided.
 #[test]
 fn who_can_write_nothing_down_neither_refuses_nor_confirms() {

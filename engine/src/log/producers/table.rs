@@ -117,7 +117,10 @@ impl ProducerTable {
                     append_time: batch.timestamp,
                 });
             }
-            if let Some(end) = entry.end_of_old(first, last) {
+            // After the wrap to 0, a smaller sequence number is a new one.
+            if let Some(end) = entry.end_of_old(first, last)
+                && !is_later(first, entry.last_sequence())
+            {
                 return Err(ProducerError::Old { producer, epoch, got: first, end });
             }
         }
@@ -458,6 +461,14 @@ mod tests {
         let mut edge = appended(&[batch(0, i32::MAX, 1, 0), batch(0, 0, 1, 1)]);
         assert_eq!(offer(&mut edge, batch(0, i32::MAX, 1, 90)), duplicate(0, 0));
         assert_eq!(offer(&mut edge, batch(0, 2, 1, 90)), out_of_order(0, 0, 2));
+    }
+
+    #[test]
+    fn the_first_batch_after_a_sequence_wrap_is_no_duplicate() {
+        let end = i64::from(i32::MAX);
+        let mut table = appended(&[batch(0, 0, i32::MAX, 0), batch(0, i32::MAX, 1, end)]);
+        assert_eq!(offer(&mut table, batch(0, 1, 1, end + 1)), out_of_order(0, i32::MAX, 1));
+        assert_eq!(offer(&mut table, batch(0, 0, 1, end + 1)), Ok(Verdict::Append));
     }
 
     #[test]
