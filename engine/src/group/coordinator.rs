@@ -505,6 +505,7 @@ impl Coordinator {
     ) -> (&'a mut BTreeMap<String, Group>, Desk<'a>) {
         let steady = self.timers.steady(now.mono);
         let desk = Desk {
+            image: &self.image,
             settings: &self.settings,
             timers: &mut self.timers,
             appends: &mut self.appends,

@@ -11,6 +11,7 @@ use super::settings::ENDS_BYTES;
 use super::timers::Timers;
 use crate::base::{AppendId, Instant, ProducerId, Token, WallMs};
 use crate::config::GroupSettings;
+use crate::metadata::Image;
 
 /// A record: key, and value or its end.
 pub(super) type Record = (Vec<u8>, Option<Vec<u8>>);
@@ -59,6 +60,7 @@ pub(super) enum After {
 /// What a group works with beside itself.
 pub(super) struct Desk<'a> {
     pub(super) settings: &'a GroupSettings,
+    pub(super) image: &'a Image,
     pub(super) timers: &'a mut Timers,
     pub(super) appends: &'a mut Appends,
     /// Bytes that members make this coordinator keep.

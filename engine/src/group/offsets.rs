@@ -8,7 +8,7 @@ use super::desk::{After, Desk, Record};
 use super::settings::{METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
 use super::state::State;
 use super::{open_offsets, stored};
-use crate::base::{Bug, Token, WallMs, planted};
+use crate::base::{Bug, PartitionKey, Token, WallMs, planted};
 
 impl Coordinator {
     /// Everything that is committed: group, topic, partition, offset.
@@ -83,7 +83,10 @@ impl Group {
             if is_new && !ask.knows_epochs {
                 return Err(GroupError::UnsupportedVersion);
             }
-            return consumer.check_member_epoch(&ask.who.member, ask.who.generation);
+            let partitions = ask.offsets.iter().map(|offset| {
+                Some(PartitionKey { topic: desk.image.topic(&offset.topic)?.id, index: offset.partition })
+            });
+            return consumer.check_commit_epoch(&ask.who.member, ask.who.generation, partitions);
         }
         self.check(&ask.who)?;
         let session = self.members[&ask.who.member].session;

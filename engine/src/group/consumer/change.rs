@@ -1,5 +1,6 @@
 //! A change of a consumer group, and the record of `__consumer_offsets` that it is.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -91,8 +92,8 @@ impl Change {
                     member_epoch: holding.epoch,
                     previous_member_epoch: holding.previous,
                     state: number_of(holding.phase),
-                    assigned_partitions: by_topic(&holding.assigned),
-                    partitions_pending_revocation: by_topic(&holding.revoking),
+                    assigned_partitions: with_epochs(&holding.assigned, holding),
+                    partitions_pending_revocation: with_epochs(&holding.revoking, holding),
                 };
                 (Key::Current(of_member(member)), Some(to_bytes(&value)))
             }
@@ -149,6 +150,7 @@ pub(crate) fn read<'a>(
                 phase: phase_of(value.state),
                 assigned: of_topics(&value.assigned_partitions),
                 revoking: of_topics(&value.partitions_pending_revocation),
+                assigned_earlier: assigned_earlier(&value),
             };
             (key.group, Change::Holding { member: key.member.to_owned(), holding })
         }
@@ -233,10 +235,35 @@ fn by_topic(parts: &Parts) -> Vec<TopicPartitions> {
     for key in parts {
         match list.last_mut() {
             Some(last) if last.topic_id == key.topic.0 => last.partitions.push(key.index),
-            _ => list.push(TopicPartitions { topic_id: key.topic.0, partitions: vec![key.index] }),
+            _ => list.push(TopicPartitions {
+                topic_id: key.topic.0,
+                partitions: vec![key.index],
+                assignment_epochs: None,
+            }),
         }
     }
     list
+}
+
+fn with_epochs(parts: &Parts, holding: &Holding) -> Vec<TopicPartitions> {
+    let mut list = by_topic(parts);
+    for entry in &mut list {
+        let topic = TopicId(entry.topic_id);
+        let epoch = |&index| holding.assignment_epoch(&PartitionKey { topic, index });
+        entry.assignment_epochs = entry.partitions.iter().map(epoch).collect();
+    }
+    list
+}
+
+/// In a record without assignment epochs, every partition counts as assigned at the member epoch.
+fn assigned_earlier(value: &CurrentValue) -> BTreeMap<PartitionKey, i32> {
+    let topics = value.assigned_partitions.iter().chain(&value.partitions_pending_revocation);
+    let epochs = topics.flat_map(|entry| {
+        let topic = TopicId(entry.topic_id);
+        let keys = entry.partitions.iter().map(move |&index| PartitionKey { topic, index });
+        keys.zip(entry.assignment_epochs.iter().flatten().copied())
+    });
+    epochs.filter(|(_, epoch)| (0..value.member_epoch).contains(epoch)).collect()
 }
 
 fn of_topics(list: &[TopicPartitions]) -> Parts {

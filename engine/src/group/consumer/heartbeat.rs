@@ -1,9 +1,12 @@
 //! ConsumerGroupHeartbeat: what a member asks, what it is told, and what is refused.
 
+use std::collections::BTreeMap;
+
 use super::change::Change;
 use super::draft::{Draft, Place, Step};
 use super::member::{Holding, Member, Parts, Phase};
 use super::state::ConsumerGroup;
+use crate::base::PartitionKey;
 use crate::config::GroupSettings;
 use crate::group::GroupError;
 use crate::group::answer::{Answer, ConsumerHeartbeatAnswer, Refusal};
@@ -208,6 +211,7 @@ impl ConsumerGroup {
                 previous: was.epoch,
                 phase: Phase::Stable,
                 revoking: Parts::new(),
+                assigned_earlier: BTreeMap::new(),
                 ..was
             };
             let change = Change::Holding { member: ask.member.clone(), holding };
@@ -222,7 +226,27 @@ impl ConsumerGroup {
         Ok(step)
     }
 
-    /// Whether a member may commit in the epoch that it names.
+    /// Whether a member may commit offsets for these partitions; `None` stands for an unknown topic. An older epoch is accepted if
+    /// the member has owned all of them since that epoch (KIP-1251).
+    pub(crate) fn check_commit_epoch(
+        &self,
+        member: &str,
+        epoch: i32,
+        mut partitions: impl Iterator<Item = Option<PartitionKey>>,
+    ) -> Result<(), GroupError> {
+        let checked = self.check_member_epoch(member, epoch);
+        if checked == Err(GroupError::StaleMemberEpoch)
+            && let Some(holding) = self.holdings.get(member).filter(|holding| epoch < holding.epoch)
+            && partitions.all(|key| {
+                key.and_then(|key| holding.assignment_epoch(&key)).is_some_and(|since| since <= epoch)
+            })
+        {
+            return Ok(());
+        }
+        checked
+    }
+
+    /// Whether `epoch` is a member's current epoch.
     pub(crate) fn check_member_epoch(&self, member: &str, epoch: i32) -> Result<(), GroupError> {
         let Some(known) = self.members.get(member) else { return Err(GroupError::UnknownMemberId) };
         let current = self.holdings.get(member).map_or(JOINS, |h| h.epoch);

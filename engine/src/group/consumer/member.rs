@@ -1,6 +1,6 @@
 //! A member of a group of the new protocol, and what it has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::PartitionKey;
@@ -57,9 +57,17 @@ pub(crate) struct Holding {
     pub(crate) assigned: Parts,
     /// What it has to give up.
     pub(crate) revoking: Parts,
+    /// The assignment epochs of the partitions that it has owned since before `epoch`.
+    pub(crate) assigned_earlier: BTreeMap<PartitionKey, i32>,
 }
 
 impl Holding {
+    /// The member epoch since which it has owned a partition without interruption (KIP-1251); `None` if it does not own it.
+    pub(super) fn assignment_epoch(&self, key: &PartitionKey) -> Option<i32> {
+        let is_owned = self.assigned.contains(key) || self.revoking.contains(key);
+        is_owned.then(|| self.assigned_earlier.get(key).copied().unwrap_or(self.epoch.max(0)))
+    }
+
     /// Everything that nobody else may have.
     pub(super) fn held(&self) -> impl Iterator<Item = &PartitionKey> + Clone {
         self.assigned.iter().chain(&self.revoking)

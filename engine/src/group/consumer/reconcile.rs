@@ -62,6 +62,8 @@ pub(super) fn next(
         return (Holding { phase: Phase::Revoking, assigned: kept, revoking, ..holding.clone() }, unclaimed);
     }
     unclaimed.retain(|key| kept.contains(key));
+    let epochs = kept.iter().filter_map(|key| Some((*key, holding.assignment_epoch(key)?)));
+    let assigned_earlier = epochs.filter(|(_, epoch)| *epoch < target.epoch).collect();
     let mut assigned = kept;
     let mut waits = false;
     for key in target.parts {
@@ -81,6 +83,7 @@ pub(super) fn next(
         phase: if waits { Phase::Waiting } else { Phase::Stable },
         assigned,
         revoking: Parts::new(),
+        assigned_earlier,
     };
     (holding, unclaimed)
 }

@@ -1,5 +1,6 @@
 //! Consumer groups through their coordinator's own door: requests in, answers and records out, time given.
 
+mod assignment_epochs;
 mod consumer;
 mod crew;
 mod crowd;

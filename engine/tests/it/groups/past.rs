@@ -13,7 +13,7 @@ use crate::groups::world::*;
 fn parts(keys: &[PartitionKey]) -> Vec<TopicPartitions> {
     let one = |key: &PartitionKey| {
         let PartitionKey { topic: TopicId(topic_id), index } = *key;
-        TopicPartitions { topic_id, partitions: vec![index] }
+        TopicPartitions { topic_id, partitions: vec![index], assignment_epochs: None }
     };
     keys.iter().map(one).collect()
 }

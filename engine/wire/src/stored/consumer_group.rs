@@ -119,6 +119,10 @@ message! {
         /// Its partitions.
         0.. => partitions: Vec<i32>;
     }
+    tags {
+        /// In a [`CurrentValue`], the member epoch at which each partition was assigned (KIP-1251).
+        0, 0.. => assignment_epochs: Option<Vec<i32>>;
+    }
 }
 
 message! {
