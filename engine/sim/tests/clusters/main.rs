@@ -4,10 +4,13 @@
 mod allocator;
 mod clients;
 mod cluster;
+mod compaction;
 mod corruption;
 mod follower_reads;
 mod join;
 mod reassign;
 mod replication;
+mod transactions;
+mod txn_client;
 mod unclean;
 mod voters;

@@ -6,6 +6,7 @@ mod broken_disk;
 mod clean_stop;
 mod clock;
 mod cold_reads;
+mod commit_waits;
 mod compaction;
 mod compaction_limits;
 mod contract;

@@ -1,0 +1,95 @@
+//! Transaction markers and verification across brokers.
+
+use std::time::Duration;
+
+use engine::txn::Producer;
+use wire::{ApiKey, ErrorCode, Message, Reader, alter_partition_reassignments as reassign};
+use wire::{elect_leaders, find_coordinator, init_producer_id};
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
+use crate::txn_client::{
+    TRANSACTIONAL_ID, contents, create, marker_errors, markers, replica, send, transactional,
+};
+
+/// Reorders the replicas of partition 0 and elects the first one.
+fn elect_first(cluster: &Cluster, name: &'static str, machines: [usize; 3]) {
+    cluster.ask(machines[0], async move |connection| {
+        let partitions =
+            vec![reassign::Partition { partition_index: 0, replicas: Some(machines.map(id).into()) }];
+        let request =
+            reassign::Request { topics: vec![reassign::Topic { name, partitions }], ..Default::default() };
+        connection.call(0, &request).await.expect("a response");
+        let topic_partitions = Some(vec![elect_leaders::Topic { topic: name, partitions: vec![0] }]);
+        let request = elect_leaders::Request { topic_partitions, ..Default::default() };
+        connection.call(2, &request).await.expect("a response");
+    });
+    cluster.universe.pass(Duration::from_millis(500));
+    assert_eq!(cluster.leader(name), Some(machines[0]));
+}
+
+#[test]
+fn a_truncated_marker_is_not_reported_as_written() {
+    let cluster = Cluster::start(1);
+    let core = |machine: usize| &cluster.nodes[machine].as_ref().expect("it runs").cores[0];
+    let controller = (0..BROKERS).find(|machine| core(*machine).leads_quorum()).expect("a controller");
+    let (old, new) = ((controller + 1) % BROKERS, (controller + 2) % BROKERS);
+    create(&cluster, "stalled", &[old, new], &[("min.insync.replicas", "2")]);
+    // Markers of one core are appended together and awaited in turn.
+    let core_of = |name| core(old).catalog().image().topic(name).expect("it exists").partitions[0].core;
+    let moved = ["a", "b", "c"].into_iter().find(|name| {
+        create(&cluster, name, &[old, new, controller], &[]);
+        core_of(*name) == core_of("stalled")
+    });
+    let moved = moved.expect("a topic on the same core");
+
+    cluster.universe.net().block(old, new, true);
+    cluster.universe.net().block(new, old, true);
+    let mut connection = cluster.connect(old);
+    connection.send(1, &markers(Producer { id: 7, epoch: 0 }, false, &["stalled", moved]));
+    cluster.universe.pass(Duration::from_millis(100));
+    elect_first(&cluster, moved, [new, old, controller]);
+    assert_eq!(cluster.send(moved, 0, "replaces the marker", 30_000), Some((ErrorCode::None, 0)));
+    elect_first(&cluster, moved, [controller, old, new]);
+    cluster.universe.pass(SETTLED);
+    cluster.universe.net().heal();
+    cluster.universe.pass(WHOLE);
+
+    assert_eq!(contents(&cluster, old, moved).abort_markers, 0);
+    let body = cluster.universe.run_until(old, async move {
+        connection.receive(ApiKey::WriteTxnMarkers, 1, connection.correlation()).await.expect("a response")
+    });
+    assert_eq!(marker_errors(&body), [ErrorCode::None, ErrorCode::NotLeaderOrFollower]);
+}
+
+#[test]
+fn a_verification_covers_only_its_own_producer() {
+    let cluster =
+        Cluster::found_with(1, (BROKERS, BROKERS), &[("transaction.state.log.num.partitions", "1")]);
+    create(&cluster, "orders", &[0], &[]);
+    let find = find_coordinator::Request {
+        key_type: 1,
+        coordinator_keys: vec![TRANSACTIONAL_ID],
+        ..Default::default()
+    };
+    cluster.ask(0, async move |connection| connection.call(4, &find).await).expect("a response");
+    cluster.universe.pass(SETTLED);
+    let coordinator = cluster.leader("__transaction_state").expect("a coordinator");
+    // The second call bumps the epoch, which leaves epoch 0 fenced.
+    let [fenced, current] = [(); 2].map(|()| {
+        let (transactional_id, transaction_timeout_ms) = (Some(TRANSACTIONAL_ID), 60_000);
+        let request =
+            init_producer_id::Request { transactional_id, transaction_timeout_ms, ..Default::default() };
+        let body = cluster.ask(coordinator, async move |connection| connection.call(4, &request).await);
+        let body = body.expect("a response");
+        let response = init_producer_id::Response::decode(4, &mut Reader::new(&body)).expect("it parses");
+        Producer { id: response.producer_id, epoch: response.producer_epoch }
+    });
+    let unknown = Producer { id: current.id + 1, ..current };
+    let batches = [fenced, unknown, current].map(|producer| transactional(producer, "key"));
+    assert_eq!(
+        send(&cluster, "orders", 12, batches.into()),
+        [ErrorCode::InvalidProducerEpoch, ErrorCode::InvalidProducerIdMapping, ErrorCode::None]
+    );
+    let (shard, key) = replica(&cluster, 0, "orders");
+    assert_eq!(shard.open_transaction(key, unknown.id), None);
+}

@@ -1,0 +1,49 @@
+//! Waits for the high watermark hold only under the leadership that appended.
+
+use std::time::Duration;
+
+use engine::base::{LeaderEpoch, Offset};
+use engine::config::TopicSettings;
+use engine::partition::Role;
+use futures_util::future::join;
+use sim::World;
+
+use crate::storage::{batch, hosted, journals, key, open, produce};
+
+#[test]
+fn a_wait_for_the_high_watermark_fails_once_the_leadership_has_ended() {
+    let cases = [
+        (Role::Leads, 5, true),
+        (Role::Follows, 5, false),
+        (Role::Follows, 6, false),
+        (Role::Leads, 7, false),
+    ];
+    for (role, epoch, is_committed) in cases {
+        World::new(1).run(async move |w| {
+            let (shard, _) =
+                open(&w, 8 << 20, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
+            shard.set_role(key(0), Role::Leads, LeaderEpoch(5));
+            produce(&w, &shard, key(0), &batch(1, 50)).await;
+            let waits = join(
+                shard.until_committed(key(0), LeaderEpoch(5), Offset(1)),
+                shard.until_log_committed(key(0)),
+            );
+            let change = async {
+                w.sleep(Duration::from_millis(10)).await;
+                shard.set_role(key(0), role, LeaderEpoch(epoch));
+                shard.raise_high_watermark(key(0), Offset(1));
+            };
+            assert_eq!(
+                join(waits, change).await.0,
+                (is_committed, is_committed),
+                "{role:?} in epoch {epoch}"
+            );
+            shard.withdraw(key(0));
+            assert_eq!(
+                shard.commit_position(key(0)),
+                Some((LeaderEpoch(-1), Offset::ZERO)),
+                "a removed replica"
+            );
+        });
+    }
+}
