@@ -30,4 +30,4 @@ pub const COMMIT: &str = env!("RINGLOG_COMMIT");
 pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("RINGLOG_COMMIT"), ")");
 
 pub use config::{Config, Refused, Sources};
-pub use start::{Running, StartError, leave_first_users, run, start};
+pub use start::{PendingRecovery, Running, StartError, leave_first_users, run, start};

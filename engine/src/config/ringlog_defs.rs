@@ -185,7 +185,8 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Bool,
         Some("false"),
         "Whether to serve only what is there: the journals are recovered, then appends, deletes, retention and every \
-         change of the cluster are refused or left alone. For saving data from a disk that is not trusted any more.",
+         change of the cluster are refused or left alone. For saving data from a disk that is not trusted any more. \
+         A cluster member serves its own replicas, without a quorum.",
     )
     .fixed(),
     Def::new("server.stop_ms", WAIT, Some("10000"), "How long a stop waits for requests in flight, ms.").fixed(),

@@ -15,6 +15,7 @@ mod delete;
 mod elect;
 mod grow;
 mod level;
+mod lost_quorum;
 mod membership;
 mod move_to_core;
 mod names;
@@ -35,6 +36,7 @@ pub use delete::{DeleteTopic, DeletedTopic, delete_topics, part_repeated};
 pub use elect::elect_preferred;
 pub use grow::{GrowTopic, grow_topics};
 pub use level::raise_level;
+pub use lost_quorum::{QuorumRecovery, RecoveryRefused, plan_quorum_recovery, read_only_image};
 pub use membership::{
     Life, elect_records, ends_life, fence_records, give_up_records, isr_records, prefer_records,
     register_records, relieve_records,

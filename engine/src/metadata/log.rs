@@ -45,6 +45,48 @@ pub enum OpenError {
     HasOthers,
     #[error("the log ends with entry {end}, and entry {committed} was committed")]
     Lost { end: u64, committed: u64 },
+    #[error("the metadata log is missing or empty, but the data directory has journals")]
+    Missing,
+}
+
+impl OpenError {
+    /// Whether a file is corrupt, unreadable or missing, so that an intact copy helps. Files of a newer version are not corrupt.
+    #[must_use]
+    pub fn is_corruption(&self) -> bool {
+        match self {
+            OpenError::Disk(error) => {
+                error.op == DiskOp::Read && matches!(error.fault, DiskFault::Io | DiskFault::TooLarge)
+            }
+            OpenError::Storage { error, .. } => {
+                matches!(error, StorageError::SnapshotDamaged | StorageError::Order { .. })
+            }
+            OpenError::Damaged { .. }
+            | OpenError::Gap { .. }
+            | OpenError::Unfit { .. }
+            | OpenError::TooLarge { .. }
+            | OpenError::NoBallot { .. }
+            | OpenError::Lost { .. }
+            | OpenError::Missing => true,
+            OpenError::OtherVoters { .. } | OpenError::HasOthers => false,
+        }
+    }
+
+    /// What the operator can do when this error stops a start, as a suffix for the message.
+    #[must_use]
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            OpenError::OtherVoters { .. } | OpenError::HasOthers => {
+                ". To read its records without the other brokers, set server.read_only=true. If the quorum is lost for good, \
+                 run `ringlog cluster recover`"
+            }
+            _ if self.is_corruption() => {
+                ". No other broker provided a copy: if this broker belongs to a cluster, start it with its cluster settings \
+                 while the others run; otherwise restore the data directory from a backup (`ringlog log dump` still reads \
+                 its segments)"
+            }
+            _ => "",
+        }
+    }
 }
 
 /// Why a change was not made.
@@ -99,14 +141,19 @@ impl<D: Disk> MetadataLog<D> {
     /// The disk's, and damage: nothing is guessed.
     pub async fn open(disk: D) -> Result<(MetadataLog<D>, Found), OpenError> {
         disk.make_dir(&dir()).await?;
+        let ballot = read_ballot(&disk).await?;
+        MetadataLog::open_with(disk, ballot).await
+    }
+
+    /// As [`MetadataLog::open`], for a caller that has read the ballot.
+    pub(super) async fn open_with(
+        disk: D,
+        ballot: Option<(Ballot, Vec<ReplicaKey>)>,
+    ) -> Result<(MetadataLog<D>, Found), OpenError> {
         let image = match disk.read_small(&snapshot_name(), SNAPSHOT_BYTES_MAX).await? {
             None => Image::default(),
             Some(bytes) => storage::decode_snapshot(&bytes)
                 .map_err(|error| OpenError::Storage { file: snapshot_name(), error })?,
-        };
-        let ballot = match disk.read_small(&ballot_name(), BALLOT_BYTES_MAX).await? {
-            None => None,
-            Some(bytes) => Some(decode_ballot(&bytes).ok_or(OpenError::NoBallot { file: ballot_name() })?),
         };
         let base = image.position();
         let mut last: Option<(FileName, D::File, u64)> = None;
@@ -269,6 +316,11 @@ pub(super) fn snapshot_name() -> FileName {
 
 pub(crate) fn ballot_name() -> FileName {
     dir().join("quorum")
+}
+
+pub(super) async fn read_ballot<D: Disk>(disk: &D) -> Result<Option<(Ballot, Vec<ReplicaKey>)>, OpenError> {
+    let bytes = disk.read_small(&ballot_name(), BALLOT_BYTES_MAX).await?;
+    bytes.map(|bytes| decode_ballot(&bytes).ok_or(OpenError::NoBallot { file: ballot_name() })).transpose()
 }
 
 fn log_name(first: u64) -> FileName {

@@ -15,6 +15,8 @@
 //! | `storage` | frames of the log file and the snapshot file |
 //! | `ballot` | what a voter must not forget beside them |
 //! | `log` | these files on a disk: what is written |
+//! | `offline` | verifies and replaces these files before a broker boots |
+//! | `starts` | the incarnations that ran on this directory |
 //! | `founding` | to which quorum a directory belongs |
 //!
 //! Invariants: an image changes only by [`Image::apply`], so that whoever applies the same records
@@ -31,7 +33,9 @@ mod entry;
 mod founding;
 mod image;
 mod log;
+mod offline;
 mod record;
+mod starts;
 pub mod storage;
 #[cfg(test)]
 mod tests;
@@ -51,6 +55,8 @@ pub use founding::{Belongs, belongs, bind, cluster_of, is_offered, offer};
 pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 pub use log::{AppendError, Found, LOG_BYTES_MAX, MetadataLog, OpenError, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
+pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use record::{ConfigResource, MetadataRecord, PartitionState, Reassignment};
+pub use starts::StartHistory;
 pub use topics::{Partition, Share, Topic, folded};
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

@@ -13,7 +13,7 @@ use crate::node::cluster::hearing::Hearing;
 use crate::node::cluster::news::SharedSnapshot;
 use crate::node::cluster::word::{Described, Reaches, Verdict, Word};
 use crate::node::turns::alone::Alone;
-use crate::quorum::{Committed, Member, Outcome, QuorumStatus, Voter};
+use crate::quorum::{Committed, ElectionGate, Member, Outcome, QuorumStatus, Voter};
 
 /// Why a change was not made.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -29,7 +29,8 @@ pub enum ControlError {
     Lost(String),
     /// Most voters are out of reach.
     #[error(
-        "the change was not made: the metadata quorum has no leader now, which takes more than half of its brokers"
+        "the change was not made: the metadata quorum has no leader now, which takes more than half of its brokers; if \
+         they are lost for good, see `ringlog cluster recover`"
     )]
     NoLeader,
     /// Others were first each time, for as long as it was tried.
@@ -123,6 +124,8 @@ pub struct Control<R: Runtime> {
     pub(super) asked_about_transactions: RefCell<BTreeMap<u64, Rc<Answered>>>,
     /// The number of the last question to another broker; see `start_peers` for the first.
     pub(super) questions: Cell<u64>,
+    /// Restricts elections until this broker has registered.
+    pub(super) election_gate: RefCell<ElectionGate>,
     /// What other voters said.
     pub(super) hearing: Hearing,
     /// When a broker last said that it can write nothing, and in which life.
@@ -161,6 +164,7 @@ impl<R: Runtime> Control<R> {
             reaches: RefCell::default(),
             asked_about_transactions: RefCell::default(),
             questions: Cell::new(0),
+            election_gate: RefCell::default(),
             hearing: Hearing::default(),
             ailing: RefCell::default(),
             owed: Cell::new(None),

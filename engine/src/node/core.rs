@@ -253,7 +253,12 @@ impl<R: Runtime> Core<R> {
                         self.node.core_of(&entry.topic.partitions[key.index as usize]) == self.id
                     };
                     let holds = |entry: &TopicEntry, key: PartitionKey| {
-                        self.node.holds(&entry.topic.partitions[key.index as usize])
+                        // A quorum recovery can undo the creation of partitions.
+                        entry
+                            .topic
+                            .partitions
+                            .get(key.index as usize)
+                            .is_some_and(|state| self.node.holds(state))
                     };
                     let gone = self.own_partitions(before).filter(|&key| !holds(entry, key));
                     gone.for_each(|key| self.let_go(key));

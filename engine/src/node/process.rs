@@ -20,6 +20,8 @@ pub struct Node {
     pub id: NodeId,
     /// New for each life of the process, where there are other brokers.
     pub incarnation: Uuid,
+    /// The incarnations that have run on its data directory, this one included.
+    pub incarnations: Vec<Uuid>,
     /// Where its data lies: an absolute path.
     pub data_dir: String,
     /// The id of that directory.

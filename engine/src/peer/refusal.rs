@@ -72,7 +72,8 @@ impl fmt::Display for Refusal {
             Refusal::Taken(node) => write!(
                 f,
                 "a broker with node.id={} is there already, on another data directory: give one of them an id of its own, or stop \
-                 the other one first",
+                 the other one first. If it has stopped and this persists, the metadata quorum has lost its majority: see \
+                 `ringlog cluster recover`",
                 node.0
             ),
             Refusal::Later(why) => write!(f, "for reason {why}, which only a newer version knows"),

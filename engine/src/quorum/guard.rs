@@ -29,6 +29,11 @@ pub enum Refused {
         "the leader counts on entry {committed} in this log, which ends with {end}: was its directory restored from a copy?"
     )]
     Lost { committed: u64, end: u64 },
+    #[error(
+        "committed metadata entry {index} differs from the active controller's, so other voters were restored from older copies. \
+         Save this broker's records with server.read_only=true, then restart it with an empty data directory"
+    )]
+    Diverged { index: u64 },
     #[error("this voter writes, and cannot lead yet")]
     Busy,
 }
@@ -81,6 +86,14 @@ pub(super) fn check(raft: &Raft<Store>, message: &Message) -> Result<(), Refused
         // The leader names what this voter has told it that it has.
         Body::Heartbeat { committed } if term >= raft.term && committed > end => {
             Err(Refused::Lost { committed, end })
+        }
+        // The crate acknowledges anything below its commit index without comparing it.
+        Body::Append { before, ref entries, .. } if term >= raft.term => {
+            let log = &raft.raft_log;
+            let committed = log.first_index() - 1..=log.committed;
+            let mut sent = std::iter::once(before).chain(entries.iter().map(|entry| entry.position));
+            let differs = sent.find(|at| committed.contains(&at.index) && !log.match_term(at.index, at.term));
+            differs.map_or(Ok(()), |at| Err(Refused::Diverged { index: at.index }))
         }
         Body::TimeoutNow if has_unwritten(raft) => Err(Refused::Busy),
         _ => Ok(()),

@@ -275,18 +275,41 @@ impl Machine {
     ///
     /// # Errors
     /// Why it does not. Who said so should be told of, and not listened to for a while.
-    pub fn step(&mut self, message: Message) -> Result<(), Refused> {
-        guard::check(&self.raw.raft, &message)?;
-        let from = message.from;
+    pub fn step(&mut self, mut message: Message) -> Result<(), Refused> {
+        let Message { from, to, term, .. } = message;
+        let checked = guard::check(&self.raw.raft, &message);
+        if let Err(Refused::Lost { committed, .. }) = checked {
+            let body = Body::Parted { before: committed, hint: self.last() };
+            self.due.push(Message { from: to, to: from, term, body });
+        }
+        checked?;
         if self.is_alone() {
             // Whoever voted before may not know yet that it does no more. Nobody else can lead, and nobody's vote counts.
             return Ok(());
         }
-        if message.body == Body::HeartbeatAnswer {
-            self.look_for_lost_snapshot(from);
+        match &mut message.body {
+            Body::HeartbeatAnswer => self.look_for_lost_snapshot(from),
+            // After a rollback this index may hold an entry that the leader has replaced since.
+            Body::Heartbeat { committed } if !self.raw.raft.raft_log.match_term(*committed, term) => {
+                *committed = 0
+            }
+            Body::Parted { before, hint } if self.is_leader() && term == self.raw.raft.term => {
+                self.rewind_follower(from, hint.index.min(before.saturating_sub(1)));
+            }
+            _ => {}
         }
         let message = to_crate(message, self.raw.raft.store());
         self.raw.step(message).map_err(|_| Refused::Stranger { from })
+    }
+
+    /// Resends entries to a follower that has lost some it had acknowledged. The crate would ignore its rejections as stale.
+    fn rewind_follower(&mut self, follower: VoterId, end: u64) {
+        let raft = &mut self.raw.raft;
+        if let Some(progress) = raft.mut_prs().get_mut(follower.0).filter(|progress| progress.matched > end) {
+            progress.become_probe();
+            (progress.matched, progress.next_idx) = (0, end + 1);
+            raft.send_append(follower.0);
+        }
     }
 
     /// The crate says nothing to a follower before that one has answered its snapshot. The answer may be lost with a connection that is

@@ -4,7 +4,7 @@ use super::observer::{NotTaken, Observer};
 use super::voter::Voter;
 use crate::base::TopicId;
 use crate::io::Disk;
-use crate::metadata::{AppendError, EncodedEntry, Image, OpenError, Position, ReplicaKey};
+use crate::metadata::{AppendError, Ballot, EncodedEntry, Image, OpenError, Position, ReplicaKey};
 
 /// A broker's part in the metadata quorum, with its disk.
 #[expect(clippy::large_enum_variant, reason = "a process has one")]
@@ -47,6 +47,16 @@ impl<D: Disk> Member<D> {
             },
             (same, _) => (same, Ok(())),
         }
+    }
+
+    /// Turns it into an observer that presents `image`, for a broker without peers. It never writes that image or anything else.
+    #[must_use]
+    pub fn into_read_only(self, image: Image) -> Member<D> {
+        let log = match self {
+            Member::Voter(voter) => voter.log,
+            Member::Observer(observer) => observer.log,
+        };
+        Member::Observer(Observer::over(log, Ballot::default(), image, Vec::new()))
     }
 
     /// What is committed, and would be known to be after a restart.

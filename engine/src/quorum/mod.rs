@@ -6,6 +6,7 @@
 //! | `store` | the entries that a voter has written, as far as others may ask for them |
 //! | `message` | what voters say to each other, and its bytes |
 //! | `guard` | which messages a voter hears |
+//! | `election_gate` | which candidates a restarted voter supports |
 //! | `crate_message` | the same messages in the words of the crate `raft` |
 //! | `reconfigure` | from when on other voters count, and what is learnt without a leader |
 //! | `voter` | the machine with its log on a disk, and the image of what is committed |
@@ -21,6 +22,7 @@
 //! and any two majorities that count at a time have a voter in common.
 
 mod crate_message;
+mod election_gate;
 mod guard;
 mod machine;
 mod member;
@@ -33,6 +35,7 @@ mod tests;
 mod voter;
 mod voters;
 
+pub use election_gate::{ElectionGate, RestartedVoter};
 pub use guard::Refused;
 pub use machine::{ELECTION_MAX, Machine, QuorumStatus, Role, Start, VoterEnd, Work};
 pub use member::Member;

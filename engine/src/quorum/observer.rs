@@ -93,6 +93,9 @@ impl<D: Disk> Observer<D> {
             image.advance(entry.position);
             deleted.extend(deleted_topics(&entry.records));
         }
+        if ballot.committed > image.position().index {
+            return Err(OpenError::Lost { end: image.position().index, committed: ballot.committed });
+        }
         deleted.retain(|&id| image.topic_by_id(id).is_none());
         Ok(Observer::over(log, ballot, image, deleted))
     }
@@ -132,9 +135,15 @@ impl<D: Disk> Observer<D> {
     /// See [`NotTaken`]: it is to be told once more.
     pub async fn take(&mut self, told: Committed) -> Result<(), NotTaken> {
         match told {
-            Committed::Entries(entries) => self.take_entries(entries).await,
-            Committed::All(bytes) => self.take_all(decode_snapshot(&bytes)?).await,
+            Committed::Entries(entries) => self.take_entries(entries).await?,
+            Committed::All(bytes) => self.take_all(decode_snapshot(&bytes)?).await?,
         }
+        // Lets a start tell a corrupt last frame from a torn one. A failed write is repeated with the next response.
+        let ballot = Ballot { committed: self.image.position().index, ..self.ballot };
+        if ballot != self.ballot && self.log.write_ballot(&ballot, &[]).await.is_ok() {
+            self.ballot = ballot;
+        }
+        Ok(())
     }
 
     async fn take_entries(&mut self, entries: Vec<EncodedEntry>) -> Result<(), NotTaken> {

@@ -314,3 +314,51 @@ proptest! {
         prop_assert!(Message::decode(&longer).is_err());
     }
 }
+
+/// Delivers messages between two of three voters until both are silent.
+fn exchange(voters: &mut [Machine; 2], mut messages: Vec<Message>) {
+    while !messages.is_empty() {
+        for message in std::mem::take(&mut messages) {
+            if let Some(voter) = voters.get_mut(message.to.0 as usize - 1) {
+                assert!(matches!(voter.step(message), Ok(()) | Err(Refused::Lost { .. })));
+                messages.extend(settle(voter).0);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_leader_resends_entries_that_a_rolled_back_follower_had_acknowledged() {
+    let mut voters = [machine(1, &THREE), machine(2, &THREE)];
+    let requests = until_it_asks(&mut voters[0]);
+    exchange(&mut voters, requests);
+    assert_eq!(voters[1].last(), position(1, 1));
+    voters[1] = machine(2, &THREE);
+    let heartbeats = until_it_asks(&mut voters[0]);
+    exchange(&mut voters, heartbeats);
+    assert_eq!(voters[1].last(), position(1, 1));
+}
+
+/// Leader `term` sends its first entry to voter 2.
+fn first_entry(term: u64, committed: u64) -> Message {
+    let entries = vec![EncodedEntry { position: position(1, term), records: encode_records(&[]) }];
+    let body = Body::Append { before: position(0, 0), committed, entries };
+    Message { from: VoterId(term), to: VoterId(2), term, body }
+}
+
+#[test]
+fn a_heartbeat_does_not_commit_an_entry_that_a_rolled_back_follower_got_from_another_leader() {
+    let mut voter = machine(2, &THREE);
+    voter.step(first_entry(1, 0)).unwrap();
+    settle(&mut voter);
+    voter.step(Message { body: Body::Heartbeat { committed: 1 }, ..first_entry(3, 0) }).unwrap();
+    assert_eq!(settle(&mut voter).1, []);
+}
+
+#[test]
+fn a_rolled_back_leader_gets_no_acknowledgement_for_an_entry_that_contradicts_a_committed_one() {
+    let mut voter = machine(2, &THREE);
+    voter.step(first_entry(1, 1)).unwrap();
+    settle(&mut voter);
+    assert_eq!(voter.step(first_entry(3, 0)), Err(Refused::Diverged { index: 1 }));
+}

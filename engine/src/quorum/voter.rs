@@ -290,7 +290,7 @@ impl<D: Disk> Voter<D> {
 
     /// What the log comes to once all of it is committed. A change has to fit this: entries before it, those of earlier leaders
     /// too, are committed with it, and what does not fit then would stop every voter.
-    pub(super) fn newest(&self) -> Result<Image, ApplyError> {
+    pub(crate) fn newest(&self) -> Result<Image, ApplyError> {
         let last = self.machine.last();
         // Logs that have the same entry somewhere are the same before it.
         if let Some(planned) = self.planned.back().filter(|planned| planned.position == last) {
@@ -345,9 +345,12 @@ impl<D: Disk> Voter<D> {
         if index == self.certain.position().index {
             return Ok(());
         }
+        let ballot = Ballot { committed: index, ..self.machine.ballot() };
         if !self.machine.is_alone() || !self.is_written_alone {
-            let ballot = Ballot { committed: index, ..self.machine.ballot() };
             self.write_ballot(&ballot).await?;
+        } else if self.image.sessions().len() > 1 {
+            // Lets a start detect the loss of entries that observers have. The change is committed even if this fails.
+            let _ = self.write_ballot(&ballot).await;
         }
         self.certain = self.image.clone();
         Ok(())

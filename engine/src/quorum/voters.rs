@@ -85,7 +85,8 @@ impl<D: Disk> Voter<D> {
             Committed::All(bytes) => {
                 let image = decode_snapshot(&bytes)?;
                 let got = image.position();
-                if got.index <= known.index || self.machine.status().role == Role::Leader {
+                let status = self.machine.status();
+                if got.index <= known.index || (status.role == Role::Leader && got.term <= status.term) {
                     return Err(NotTaken::Gap { got, known });
                 }
                 if !self.machine.learn_through(got) {
@@ -136,7 +137,7 @@ impl<D: Disk> Voter<D> {
         {
             return Err((self, error));
         }
-        let ballot = Ballot { committed: 0, ..self.machine.ballot() };
+        let ballot = Ballot { committed: self.certain.position().index, ..self.machine.ballot() };
         if let Err(error) = self.log.write_ballot(&ballot, &[]).await {
             return Err((self, NotTaken::Write(error.into())));
         }

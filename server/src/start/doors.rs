@@ -82,7 +82,8 @@ pub(super) fn open(config: &Config, cores: u16) -> Result<Doors, StartError> {
         per_core.iter_mut().zip(doors).for_each(|(core, door)| core.peers = Some(door));
         Ok::<_, StartError>(at)
     };
-    let peers = config.broker.peers.as_ref().map(listen).transpose()?;
+    // A read-only broker cannot register, so it serves its replicas without the cluster.
+    let peers = config.broker.peers.as_ref().filter(|_| !config.read_only).map(listen).transpose()?;
     Ok(Doors { bound, advertised, direct, peers, per_core })
 }
 

@@ -11,6 +11,7 @@
 //! | `node_file` | `node.json` and the mark of a clean stop |
 //! | `memory` | how much memory the process may have, and what of its sizes that leaves |
 //! | `mailboxes` | the ways between cores |
+//! | `recover` | rewrites the metadata of a stopped broker after its quorum is lost |
 //! | `serve` | what every core does from then on |
 //! | `stage` | how the process tells its cores to stop, and learns that they did |
 //!
@@ -27,6 +28,7 @@ mod first_users;
 mod mailboxes;
 mod memory;
 mod node_file;
+mod recover;
 mod serve;
 mod stage;
 
@@ -44,6 +46,7 @@ use uuid::Uuid;
 
 pub use error::StartError;
 pub use first_users::leave_first_users;
+pub use recover::PendingRecovery;
 
 use crate::admin::{self, Board};
 use crate::config::Config;
@@ -174,6 +177,9 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     let descriptors = Descriptors::of_process(cores)?;
     let Doors { bound, advertised, direct, peers, per_core } = doors::open(&config, cores as u16)?;
     let origin = node_file::open(&data, config.broker.node_id)?;
+    if peers.is_some() {
+        node_file::keep_copy(&data)?;
+    }
     let clients = Arc::new(Clients::new(Uuid::new_v4()));
     let of_users = |e| StartError::precondition(format!("the file first_users in {}: {e}", data.display()));
     let first_users =

@@ -6,12 +6,15 @@
 //! | `version` | 1; another one is refused |
 //! | `cluster_id`, `directory_id` | random uuids |
 //! | `node_id` | `node.id` at the first start |
+//!
+//! A cluster member keeps a copy in `meta/identity`: a CRC-32C, then the bytes of `node.json`. Each file restores the other.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use engine::base::NodeId;
+use engine::metadata::ReplicaKey;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -29,6 +32,7 @@ pub(super) struct Origin {
 
 const VERSION: u32 = 1;
 const NODE_FILE: &str = "node.json";
+const COPY_FILE: &str = "meta/identity";
 const CLEAN_FILE: &str = "clean";
 
 #[derive(Serialize, Deserialize)]
@@ -44,6 +48,10 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<Origin, StartError> {
     let path = data.join(NODE_FILE);
     let shown = path.display();
     let failed = |e: io::Error| StartError::precondition(format!("{shown} cannot be used: {e}"));
+    if let Some(copy) = read_copy(data).filter(|copy| fs::read(&path).ok().as_ref() != Some(copy)) {
+        replace(&path, &copy).map_err(failed)?;
+        tracing::error!("{shown} was corrupt or missing; restored it from {COPY_FILE}");
+    }
     let (file, first) = match fs::read(&path) {
         Ok(bytes) => {
             let file: NodeFile = serde_json::from_slice(&bytes).map_err(|e| {
@@ -113,12 +121,49 @@ pub(super) fn mark_clean(data: &Path) -> Result<(), StartError> {
 }
 
 fn write(data: &Path, file: &NodeFile) -> io::Result<()> {
-    let temporary = data.join("node.json.new");
+    replace(&data.join(NODE_FILE), &serde_json::to_vec_pretty(file)?)
+}
+
+/// Writes the copy of `node.json`, unless it is intact.
+pub(super) fn keep_copy(data: &Path) -> Result<(), StartError> {
+    if read_copy(data).is_some() {
+        return Ok(());
+    }
+    let path = data.join(COPY_FILE);
+    let copy = || {
+        let bytes = fs::read(data.join(NODE_FILE))?;
+        fs::create_dir_all(data.join("meta"))?;
+        sync_dir(data)?;
+        replace(&path, &[&crc32c::crc32c(&bytes).to_be_bytes()[..], &bytes].concat())
+    };
+    copy().map_err(|e| StartError::precondition(format!("{} cannot be written: {e}", path.display())))
+}
+
+fn read_copy(data: &Path) -> Option<Vec<u8>> {
+    let bytes = fs::read(data.join(COPY_FILE)).ok()?;
+    let (crc, copy) = bytes.split_first_chunk()?;
+    (!copy.is_empty() && u32::from_be_bytes(*crc) == crc32c::crc32c(copy)).then(|| copy.to_vec())
+}
+
+/// The broker and directory ids of an existing data directory. Changes nothing.
+pub(super) fn replica_key(data: &Path) -> Result<ReplicaKey, StartError> {
+    let path = data.join(NODE_FILE);
+    let read = || -> io::Result<NodeFile> {
+        let file: NodeFile = serde_json::from_slice(&read_copy(data).map_or_else(|| fs::read(&path), Ok)?)?;
+        if file.version == VERSION { Ok(file) } else { Err(io::Error::other("it has a newer format")) }
+    };
+    let file =
+        read().map_err(|e| StartError::precondition(format!("{} cannot be read: {e}", path.display())))?;
+    Ok(ReplicaKey { node: NodeId(file.node_id), directory: file.directory_id })
+}
+
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = path.with_added_extension("new");
     let mut out = File::create(&temporary)?;
-    out.write_all(&serde_json::to_vec_pretty(file)?)?;
+    out.write_all(bytes)?;
     out.sync_all()?;
-    fs::rename(&temporary, data.join(NODE_FILE))?;
-    sync_dir(data)
+    fs::rename(&temporary, path)?;
+    sync_dir(path.parent().expect("the file is in the data directory"))
 }
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
@@ -153,6 +198,27 @@ mod tests {
             let error = open(dir.path(), NodeId(1)).err().unwrap();
             assert!(error.exit_code() == 3 && error.to_string().contains(said), "{error}");
             assert!(!dir.path().join(NODE_FILE).exists());
+        }
+    }
+
+    #[test]
+    fn a_cluster_member_keeps_its_identity_when_either_file_is_corrupt_or_missing() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = || {
+            let origin = open(dir.path(), NodeId(1)).unwrap();
+            keep_copy(dir.path()).unwrap();
+            origin.directory
+        };
+        let directory = start();
+        for path in [COPY_FILE, NODE_FILE].map(|name| dir.path().join(name)) {
+            let mut bytes = fs::read(&path).unwrap();
+            // Still valid JSON, with another directory id.
+            let digit = bytes.iter_mut().rfind(|byte| byte.is_ascii_digit()).unwrap();
+            *digit ^= 1;
+            fs::write(&path, bytes).unwrap();
+            assert_eq!(start(), directory);
+            fs::remove_file(&path).unwrap();
+            assert_eq!(start(), directory);
         }
     }
 

@@ -10,7 +10,7 @@ use super::placement::decommission::{self, DecommissionArgs};
 use super::placement::rebalance::{self, RebalanceArgs};
 use super::status::Status;
 use super::table::terminal_columns;
-use super::{certs, exit, init, serve};
+use super::{certs, exit, init, recover, serve};
 
 const STATUS_CODES: &str = "\
 Exit codes:
@@ -61,6 +61,8 @@ enum ClusterCommand {
     /// Move everything off a broker, wait until it is stopped, and forget it
     #[command(visible_alias = "drain")]
     Decommission(DecommissionArgs),
+    /// Restart the metadata quorum from a surviving broker after most voters are lost for good
+    Recover(recover::RecoverArgs),
     /// Forget a broker that is gone for good and holds nothing
     #[command(visible_alias = "unregister")]
     Remove {
@@ -102,6 +104,7 @@ pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
         Some(ClusterCommand::Init(args)) => return init::run(args, look).map(|()| 0),
         Some(ClusterCommand::Certs(args)) => return certs::run(args, look).map(|()| 0),
         Some(ClusterCommand::Join(args)) => return serve::join(args).map(|()| 0),
+        Some(ClusterCommand::Recover(args)) => return recover::run(args, look).map(|()| 0),
         _ => Cluster::connect(&args.brokers)?,
     };
     if let Some(ClusterCommand::Id) = args.command {

@@ -31,6 +31,7 @@ pub mod produce;
 mod quorum;
 pub mod quota;
 mod reassign;
+mod recover;
 pub mod reference;
 pub mod serve;
 mod settings;

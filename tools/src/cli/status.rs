@@ -188,6 +188,7 @@ impl Status {
             Some(_) => {
                 let headless = paint(Verdict::Bad, "no broker that answers leads the quorum");
                 say(format!("metadata: {headless}, and what it says may be out of date"));
+                say("if most voters are lost for good, see `ringlog cluster recover --help`".to_owned());
             }
             None => {}
         }

@@ -11,6 +11,7 @@ mod growth;
 #[path = "../../../server/tests/harness/mod.rs"]
 mod harness;
 mod log;
+mod lost_quorum;
 #[path = "../lab/place.rs"]
 mod place;
 #[path = "../faults/process.rs"]

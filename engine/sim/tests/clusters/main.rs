@@ -8,6 +8,7 @@ mod compaction;
 mod corruption;
 mod follower_reads;
 mod join;
+mod metadata_faults;
 mod reassign;
 mod replication;
 mod transactions;

@@ -21,6 +21,7 @@ use std::pin::pin;
 use futures_util::future::{Either, select, select_all};
 use uuid::Uuid;
 
+use super::metadata_repair::repair_metadata;
 use crate::base::{CoreId, LogRateLimiter, NodeId};
 use crate::controller::Life;
 use crate::io::{Address, DiskError, Network, Runtime};
@@ -48,7 +49,7 @@ pub struct Membership {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum MembershipError {
-    #[error("the metadata: {0}")]
+    #[error("the metadata: {0}{remedy}", remedy = .0.remedy())]
     Metadata(#[from] OpenError),
     #[error("the metadata: {0}")]
     Disk(#[from] DiskError),
@@ -109,6 +110,7 @@ pub async fn find_cluster<R: Runtime, N: Network>(
     setup: &Setup,
     peers: &PeerSetup,
 ) -> Result<Membership, MembershipError> {
+    repair_metadata(runtime, disk, network, (setup, peers), myself(setup, peers)).await?;
     let own = own(setup);
     let named = || numbers(peers.brokers.iter().map(|(node, _)| *node).chain([own.node]));
     let founds = peers.names_itself && !peers.brokers.is_empty();

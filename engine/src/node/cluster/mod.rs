@@ -7,6 +7,8 @@
 //! | `voice` | gives the voter time and messages, and tells every core what is committed |
 //! | `hearing` | what other voters say waits for this one, and nothing else with it |
 //! | `observe` | a broker without a vote follows what is committed |
+//! | `reconnects` | a voter fetches committed metadata once over each new connection |
+//! | `metadata_repair`, `metadata_copy` | corrupt metadata files are replaced by a copy from the active controller |
 //! | `news` | what such a broker is told, once for all that ask |
 //! | `voters` | who votes: the quorum's leader gives votes to brokers that are there, and takes them from those that are gone |
 //! | `describe` | how far everybody in the quorum is |
@@ -23,10 +25,13 @@ pub(in crate::node) mod changed;
 mod describe;
 pub(crate) mod founding;
 pub(in crate::node) mod hearing;
+mod metadata_copy;
+mod metadata_repair;
 pub(in crate::node) mod news;
 mod observe;
 pub(crate) mod presence;
 pub(crate) mod propose;
+mod reconnects;
 mod unclean;
 pub(crate) mod voice;
 mod voters;

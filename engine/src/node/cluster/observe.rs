@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::news::Written;
+use super::reconnects::Reconnects;
 use super::word::Word;
 use crate::base::{CoreId, Instant, NodeId};
 use crate::io::Runtime;
@@ -26,6 +27,9 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 /// A voter that hears no leader for so long asks others what is committed.
 const LEADERLESS_MAX: Duration = ELECTION_MAX.saturating_mul(2);
 
+/// How often a broker logs that the quorum has no leader.
+const LEADERLESS_REPORT_INTERVAL: Duration = Duration::from_secs(15);
+
 /// How long it waits for a connection.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -37,17 +41,26 @@ impl<R: Runtime> Core<R> {
     pub(super) async fn follow_quorum(self: Rc<Self>) {
         let (control, mut last) = (self.control(), None);
         let mut led = self.monotonic();
+        let (mut reconnects, mut reported) = (Reconnects::default(), led);
         loop {
+            let now = self.monotonic();
+            if control.leader().is_some() {
+                led = now;
+            } else if now.since(led.max(reported)) >= LEADERLESS_REPORT_INTERVAL {
+                reported = now;
+                self.report_no_quorum();
+            }
+            let mut reconnected = None;
             if control.votes() {
-                if control.leader().is_some() {
-                    led = self.monotonic();
-                }
-                if self.monotonic().since(led) < LEADERLESS_MAX {
+                let numbered = |node| (node, self.peers.connection((node, CoreId(0))));
+                reconnected =
+                    reconnects.next(self.peers.connected().into_iter().map(numbered), &control.voting());
+                if reconnected.is_none() && now.since(led) < LEADERLESS_MAX {
                     self.runtime.sleep(ANSWERED_AFTER).await;
                     continue;
                 }
             }
-            let Some(source) = self.source(last) else {
+            let Some(source) = reconnected.or_else(|| self.source(last)) else {
                 self.runtime.sleep(LOOK_EVERY).await;
                 continue;
             };
@@ -61,17 +74,34 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             match self.until_told(self.monotonic().after(ANSWERED_WITHIN)).await {
-                Some(news) => self.take_committed(source, news).await,
+                Some(news) => {
+                    reconnects.complete(source);
+                    self.take_committed(source, news).await;
+                }
                 None if control.led_by.get() == Some(source) => control.led_by.set(None),
                 None => {}
             }
         }
     }
 
+    fn report_no_quorum(&self) {
+        let ids = |nodes: Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+        tracing::error!(
+            voters = ?ids(self.control().voting()),
+            connected = ?ids(self.peers.connected()),
+            "the metadata quorum has no leader: start a majority of the voters on their data directories. If those are lost \
+             for good, stop a surviving broker and run `ringlog cluster recover` on its directory"
+        );
+    }
+
     /// Whom to ask next: the quorum's leader, or the next one behind the last.
     fn source(&self, last: Option<NodeId>) -> Option<NodeId> {
         let connected = self.peers.connected();
-        let leader = self.control().led_by.get().filter(|leader| connected.contains(leader));
+        let leader = self
+            .control()
+            .led_by
+            .get()
+            .filter(|leader| !self.control().votes() && connected.contains(leader));
         let next = || connected.iter().copied().find(|node| Some(*node) > last);
         leader.or_else(next).or(connected.first().copied())
     }
@@ -106,6 +136,9 @@ impl<R: Runtime> Core<R> {
             Member::Voter(voter) => {
                 let taken = voter.learn(news.committed).await;
                 let settled = self.settle_voter(voter).await;
+                if settled.is_ok() && matches!(taken, Ok(()) | Err(NotTaken::Gap { .. })) {
+                    control.election_gate.borrow_mut().note_fetched(from);
+                }
                 self.note_failure(settled);
                 // Its own leader may have been first to tell it.
                 taken.or_else(|error| if matches!(error, NotTaken::Gap { .. }) { Ok(()) } else { Err(error) })

@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::word::Word;
-use crate::base::CoreId;
+use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Image;
 use crate::node::control::{Control, News, Stands};
 use crate::node::core::Core;
 use crate::node::peers::post::PeerMessage;
-use crate::quorum::{Member, Message, Voter, VoterError};
+use crate::quorum::{Member, Message, RestartedVoter, Voter, VoterError};
 
 /// How often a voter that has others learns that time passes.
 const TICK: Duration = Duration::from_millis(50);
@@ -211,7 +211,10 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             self.control().note_heard(from, message.from);
-            let Some((heard, settled)) = self.with_voter(|voter| voter.step(message)).await else { continue };
+            let step = |voter: &mut Voter<R::Disk>| {
+                if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
+            };
+            let Some((heard, settled)) = self.with_voter(step).await else { continue };
             if let Err(refused) = heard
                 && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
             {
@@ -223,6 +226,25 @@ impl<R: Runtime> Core<R> {
             }
             self.note_failure(settled);
         }
+    }
+
+    fn passes_election_gate(&self, voter: &Voter<R::Disk>, from: NodeId, message: &Message) -> bool {
+        let (node, now) = (&self.node, self.monotonic());
+        let registered = voter.image().session(node.id).map(|session| session.incarnation);
+        // The entry that registers this incarnation follows everything that earlier ones acknowledged.
+        if registered == Some(node.incarnation) || node.incarnations == [node.incarnation] {
+            return true;
+        }
+        let is_rolled_back = registered.is_some_and(|incarnation| !node.incarnations.contains(&incarnation));
+        if is_rolled_back && let Some(suppressed) = self.log_limiter.admit(now) {
+            tracing::warn!(
+                suppressed,
+                "the data directory is older than this broker's last registration, so it was restored from a copy; the broker \
+                 does not vote in the metadata quorum until it has compared its log with the other voters"
+            );
+        }
+        let own = RestartedVoter { last: voter.last(), voters: voter.voter_set(), is_rolled_back };
+        self.control().election_gate.borrow_mut().admits(from, message, &own, now)
     }
 
     pub(super) fn note_failure(&self, settled: Result<(), VoterError>) {

@@ -102,6 +102,10 @@ impl<R: Runtime> Core<R> {
     }
 
     async fn host_guest(self: Rc<Self>, guest: Guest, link: impl Link) {
+        if guest.connection == 0 {
+            self.serve_metadata_copy(&guest, &link).await;
+            return;
+        }
         let Some(incoming) = self.peers.enter(guest, GUESTS_MAX, self.monotonic()) else { return };
         tracing::debug!(broker = guest.node.0, core = guest.core.0, "another broker connected");
         let over = self.hear(&incoming, &link).await;

@@ -3,13 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use super::setup::Setup;
 use super::told::tell;
 use crate::base::{Now, TopicId};
 use crate::config::BrokerSettings;
-use crate::controller::{Context, Start, start_records};
+use crate::controller::{Context, Start, read_only_image, start_records};
 use crate::io::Disk;
-use crate::metadata::{AppendError, Broker, ConfigResource, Image, MetadataRecord, OpenError, ReplicaKey};
+use crate::metadata::{
+    AppendError, Belongs, Broker, ConfigResource, Image, MetadataRecord, OpenError, ReplicaKey, StartHistory,
+    belongs, has_journals,
+};
 use crate::node::catalog::Catalog;
 use crate::node::cluster::founding::Membership;
 use crate::node::connection::slots::ConnectionSlots;
@@ -38,7 +43,7 @@ pub struct Booted<D: Disk> {
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
     /// The metadata cannot be read.
-    #[error("the metadata: {0}")]
+    #[error("the metadata: {0}{remedy}", remedy = .0.remedy())]
     Metadata(#[from] OpenError),
     /// The metadata cannot be written.
     #[error("the metadata: {0}")]
@@ -60,13 +65,22 @@ pub async fn boot<D: Disk>(
     now: Now,
 ) -> Result<Booted<D>, BootError> {
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
-    let mut member = Member::open(disk.clone(), own, &membership.voters).await?;
+    let read_only = if setup.read_only { Some(belongs(disk).await?) } else { None };
+    let mut member = match read_only {
+        Some(Belongs::To(voters)) => open_read_only(setup, disk, own, &voters).await?,
+        Some(Belongs::Observes) => open_read_only(setup, disk, own, &[]).await?,
+        _ => Member::open(disk.clone(), own, &membership.voters).await?,
+    };
     let deleted = member.take_deleted();
     if let (Member::Voter(voter), [_]) = (&mut member, &membership.voters[..]) {
         let has_others = voter.image().sessions().any(|(node, _)| node != own.node);
         let is_fenced = voter.image().session(own.node).is_some_and(|session| session.is_fenced);
         if membership.is_alone() && (has_others || is_fenced) {
             return Err(OpenError::HasOthers.into());
+        }
+        // Starting with empty metadata would drop every partition from the checkpoints.
+        if voter.image().cluster().is_none() && has_journals(disk).await.map_err(OpenError::Disk)? {
+            return Err(OpenError::Missing.into());
         }
         if !has_others {
             say_start(setup, voter).await?;
@@ -77,6 +91,7 @@ pub async fn boot<D: Disk>(
         cluster: image.cluster().unwrap_or(membership.cluster),
         id: setup.settings.node_id,
         incarnation: membership.incarnation,
+        incarnations: record_start(disk, &image, own, membership).await,
         data_dir: setup.data_dir.clone(),
         directory: setup.directory,
         advertised: setup.advertised.clone(),
@@ -95,6 +110,48 @@ pub async fn boot<D: Disk>(
         settle_places(disk, &hosted, setup.cores, stayed, loss_policy(&node, &image), now).await?;
     report.iter().for_each(|report| tell(None, report));
     Ok(Booted { node, image, journals, member, deleted })
+}
+
+/// Opens the metadata of a cluster member that serves its replicas without the other brokers.
+async fn open_read_only<D: Disk>(
+    setup: &Setup,
+    disk: &D,
+    own: ReplicaKey,
+    voters: &[ReplicaKey],
+) -> Result<Member<D>, BootError> {
+    let member = Member::open(disk.clone(), own, voters).await?;
+    if member.certain().cluster().is_none() {
+        return Err(OpenError::Missing.into());
+    }
+    let mut image = read_only_image(member.certain(), own.node);
+    let broker = Broker { rack: setup.settings.rack.clone(), endpoints: setup.endpoints() };
+    image.apply(&MetadataRecord::BrokerRegistered { node: own.node, broker }).map_err(AppendError::Unfit)?;
+    tracing::warn!(
+        "server.read_only: serving the local replicas without the cluster; they may lag, or end with unacknowledged records"
+    );
+    Ok(member.into_read_only(image))
+}
+
+/// Adds this start to the directory's history, and returns the incarnations in it.
+async fn record_start<D: Disk>(
+    disk: &D,
+    image: &Image,
+    own: ReplicaKey,
+    membership: &Membership,
+) -> Vec<Uuid> {
+    if membership.is_alone() {
+        return Vec::new();
+    }
+    let registered = image.session(own.node).map(|session| session.incarnation);
+    let incarnations = StartHistory::read(disk)
+        .await
+        .map_or_else(|| Vec::from_iter(registered), |history| history.incarnations);
+    let mut history = StartHistory { cluster: image.cluster().unwrap_or(membership.cluster), incarnations };
+    history.push(membership.incarnation, registered);
+    if let Err(error) = history.write(disk).await {
+        tracing::warn!(%error, "failed to record this start; the next start will treat the directory as restored from a copy");
+    }
+    history.incarnations
 }
 
 /// What a broker without others tells its metadata: nobody else has partitions that it would move.

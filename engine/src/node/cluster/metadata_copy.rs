@@ -1,0 +1,126 @@
+//! Transfers the metadata to a broker whose own files are corrupt.
+//!
+//! That broker has not booted, so it uses a probe connection (number 0) and plain frames after the handshake:
+//!
+//! | u8 kind | frame | fields |
+//! |---|---|---|
+//! | 28 | request | |
+//! | 29 | redirect | string host, u16 port of the active controller |
+//! | 30 | copy | u32 length of the snapshot · the bytes of `meta/quorum`. The snapshot follows in further frames |
+//!
+//! A broker that can do neither closes the connection.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::io::{Address, BLOCK, Link, Runtime};
+use crate::metadata::bytes::{Reader, put_string};
+use crate::metadata::storage::{decode_snapshot, encode_snapshot};
+use crate::metadata::{Ballot, Image, ReplicaKey, SNAPSHOT_BYTES_MAX, decode_ballot, encode_ballot};
+use crate::node::core::Core;
+use crate::peer::{Guest, PART_BYTES_MAX};
+use crate::quorum::Member;
+
+const REQUEST: u8 = 28;
+const REDIRECT: u8 = 29;
+const COPY: u8 = 30;
+
+/// Limit for sending or receiving one frame.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Limit for committing the entry that confirms the controller's leadership.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Metadata that contains every entry committed before it was requested.
+pub(super) struct MetadataCopy {
+    pub(super) image: Image,
+    /// The sender's term, with a vote for the sender, so that the receiver cannot vote twice in that term.
+    pub(super) ballot: Ballot,
+    pub(super) voters: Vec<ReplicaKey>,
+}
+
+pub(super) enum CopyResponse {
+    Copy(MetadataCopy),
+    Redirect(Address),
+}
+
+/// Requests a copy over a probe connection; `None` if the other broker cannot help now.
+pub(super) async fn request_copy(runtime: &impl Runtime, link: &impl Link) -> Option<CopyResponse> {
+    runtime.limited(FRAME_TIMEOUT, link.send(&[&[REQUEST]])).await?.ok()?;
+    let head = runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+    let mut r = Reader(&head);
+    match r.u8().ok()? {
+        REDIRECT => Some(CopyResponse::Redirect(Address { host: r.string().ok()?, port: r.u16().ok()? })),
+        COPY => {
+            let len = Some(r.u32().ok()? as usize).filter(|len| *len <= SNAPSHOT_BYTES_MAX)?;
+            let (ballot, voters) = decode_ballot(r.0)?;
+            let mut snapshot = Vec::new();
+            while snapshot.len() < len {
+                snapshot.extend(runtime.limited(FRAME_TIMEOUT, link.receive(PART_BYTES_MAX)).await?.ok()?);
+            }
+            Some(CopyResponse::Copy(MetadataCopy { image: decode_snapshot(&snapshot).ok()?, ballot, voters }))
+        }
+        _ => None,
+    }
+}
+
+impl<R: Runtime> Core<R> {
+    /// Serves a probe connection. Most probes close it right after the handshake, without a request.
+    pub(in crate::node) async fn serve_metadata_copy(
+        self: &Rc<Self>,
+        guest: &Guest,
+        link: &impl Link,
+    ) -> Option<()> {
+        let control = self.control.as_ref()?;
+        if self.runtime.limited(FRAME_TIMEOUT, link.receive(1)).await?.ok()? != [REQUEST] {
+            return None;
+        }
+        let send = async |frame: &[&[u8]]| self.runtime.limited(FRAME_TIMEOUT, link.send(frame)).await?.ok();
+        if let Some(copy) =
+            self.metadata_copy(ReplicaKey { node: guest.node, directory: guest.directory }).await
+        {
+            let snapshot = encode_snapshot(&copy.image);
+            let len = u32::try_from(snapshot.len()).ok()?.to_be_bytes();
+            send(&[&[COPY], &len, &encode_ballot(&copy.ballot, &copy.voters)]).await?;
+            for part in snapshot.chunks(PART_BYTES_MAX) {
+                send(&[part]).await?;
+            }
+        } else {
+            let leader = control.leader().filter(|leader| *leader != guest.node)?;
+            let address = self.catalog().image().address(leader)?.clone();
+            let mut frame = vec![REDIRECT];
+            put_string(&mut frame, &address.host);
+            send(&[&frame, &address.port.to_be_bytes()]).await?;
+        }
+        // The requester closes the connection once it has read everything.
+        self.runtime.limited(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
+    }
+
+    /// `None` unless this broker can prove that it has every committed entry.
+    async fn metadata_copy(self: &Rc<Self>, requester: ReplicaKey) -> Option<MetadataCopy> {
+        let (control, own) = (self.control(), self.node.replica_key());
+        let voters = control.quorum().1;
+        // One of two voters cannot commit, but its log has every committed entry and is the only log left.
+        let has_only_log = voters.len() == 2 && voters.contains(&requester);
+        let mut barrier = None;
+        if !has_only_log {
+            // An entry that commits without the requester supersedes every vote and acknowledgement that the requester forgot.
+            let (proposed, settled) = self.with_voter(|voter| voter.propose(&[])).await?;
+            self.note_failure(settled);
+            let position = proposed.ok()?;
+            self.until_known(position.index, self.monotonic().after(BARRIER_TIMEOUT)).await.then_some(())?;
+            barrier = Some(position);
+        }
+        let copy = |member: &Member<R::Disk>| {
+            let Member::Voter(voter) = member else { return None };
+            let term = voter.status().term;
+            let image = match barrier {
+                Some(barrier) => (barrier.term == term).then(|| voter.image().clone())?,
+                None => voter.newest().ok().filter(|newest| newest.voters() == voter.image().voters())?,
+            };
+            let ballot = Ballot { term, vote: Some(own.voter()), committed: image.position().index };
+            Some(MetadataCopy { image, ballot, voters: voter.voters().to_vec() })
+        };
+        control.look(copy).await
+    }
+}

@@ -1,0 +1,61 @@
+//! The I/O of `ringlog cluster recover`: reads and rewrites the metadata in a stopped broker's data directory.
+
+use std::path::{Path, PathBuf};
+
+use engine::base::NodeId;
+use engine::controller::{QuorumRecovery, plan_quorum_recovery};
+use engine::metadata::{OpenError, StoredMetadata};
+use store::data_dir::DataDir;
+use store::runtime::ExecutorSettings;
+use store::{DiskSettings, RingDisk};
+
+use super::error::StartError;
+use super::node_file;
+
+/// A recovery that is planned but not yet written. It keeps the data directory locked.
+#[derive(Debug)]
+pub struct PendingRecovery {
+    /// What [`PendingRecovery::apply`] does.
+    pub plan: QuorumRecovery,
+    data: PathBuf,
+    _lock: DataDir,
+}
+
+impl PendingRecovery {
+    /// Plans the recovery of the cluster from this directory. An empty `lost` means all other voters.
+    ///
+    /// # Errors
+    /// The broker is running, or the directory does not hold intact metadata of a cluster.
+    pub fn prepare(data: &Path, lost: &[NodeId]) -> Result<PendingRecovery, StartError> {
+        // Before the lock, which would create a mistyped directory.
+        let own = node_file::replica_key(data)?;
+        let _lock = DataDir::lock(data)?;
+        let (image, ballot) = with_metadata(data, async |stored| Ok((stored.newest, stored.ballot)))?;
+        let plan = plan_quorum_recovery(&image, ballot.unwrap_or_default(), own, lost)
+            .map_err(|refused| StartError::precondition(refused.to_string()))?;
+        Ok(PendingRecovery { plan, data: data.to_owned(), _lock })
+    }
+
+    /// Writes the recovered metadata.
+    ///
+    /// # Errors
+    /// The disk's. The directory then holds either the old metadata or the new.
+    pub fn apply(&self) -> Result<(), StartError> {
+        let image = self.plan.image.clone();
+        with_metadata(&self.data, async move |stored| Ok(stored.advance_to(&image).await?))
+    }
+}
+
+fn with_metadata<T: Send + 'static>(
+    data: &Path,
+    job: impl AsyncFnOnce(StoredMetadata<RingDisk>) -> Result<T, OpenError> + Send + 'static,
+) -> Result<T, StartError> {
+    let root = data.to_owned();
+    let executor = store::runtime::start(ExecutorSettings::default(), move || async move {
+        let disk = RingDisk::open(root, DiskSettings::default()).await.map_err(|e| e.to_string())?;
+        let stored = StoredMetadata::read(&disk).await.map_err(|e| e.to_string())?;
+        job(stored).await.map_err(|e| e.to_string())
+    })?;
+    let result = executor.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    result.map_err(|error| StartError::failed(format!("the metadata in {}: {error}", data.display())))
+}
