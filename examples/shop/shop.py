@@ -1,4 +1,4 @@
-"""A small online shop on one broker, told as it runs: shop.py RINGLOG DATA
+"""A small online shop on one broker, told as it runs: shop.py RINGLOG PARENT_OF_DATA
 
 An order service writes orders. Payments and notifications read them, each in a group of its own, and know nothing
 of each other. A second payment service joins while orders flow, one is killed, and analytics comes last and
@@ -12,12 +12,14 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
-RINGLOG, DATA = sys.argv[1:3]
+RINGLOG = sys.argv[1]
+DATA = tempfile.mkdtemp(prefix="data-", dir=sys.argv[2])
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTITIONS = 4
 ORDERS = 400
@@ -100,7 +102,6 @@ def committed(*services):
 
 
 def start_broker():
-    shutil.rmtree(DATA, ignore_errors=True)
     command = [RINGLOG, "serve", "--data", DATA, "--listen", "127.0.0.1:0", "--cores", "0"]
     # A group waits this long for further members before it gives partitions out the first time.
     command += ["--set", "group.initial.rebalance.delay.ms=500", "--set", "memory.pool_bytes=33554432"]

@@ -15,6 +15,7 @@
 //! | [`paint`] | verdicts in colour, where the terminal has it |
 //! | [`places`] | where reports, data and noise floors go when nobody says |
 //! | `process` | processes that the lab starts: signals, ends, last words |
+//! | `scratch` | temporary data directories and their cleanup |
 //! | [`stop`] | the wish to stop: Ctrl-C and SIGTERM |
 //! | [`text`] | text files and input, however they were saved |
 //!
@@ -32,6 +33,7 @@ pub mod paint;
 pub mod places;
 mod process;
 pub mod report;
+mod scratch;
 pub mod security;
 pub mod stop;
 pub mod text;

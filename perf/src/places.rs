@@ -10,6 +10,7 @@
 //! The user's data are `$XDG_DATA_HOME/ringlog`, or `~/.local/share/ringlog`.
 
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use rustix::fs::{Access, access};
 
@@ -51,4 +52,19 @@ pub fn noise() -> PathBuf {
 /// Where noise floors are looked for.
 pub fn all_noise() -> Vec<PathBuf> {
     vec![noise(), Path::new(LAB).join("noise")]
+}
+
+/// Creates the directory `wanted` with its parents. If that name is taken, `.2`, `.3` and so on is appended.
+pub(crate) fn create_unique_dir(wanted: &Path) -> io::Result<PathBuf> {
+    if let Some(parent) = wanted.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    let (mut path, mut number) = (wanted.to_path_buf(), 1_u64);
+    loop {
+        match fs::create_dir(&path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            created => return created.map(|()| path),
+        }
+        path = wanted.with_added_extension(number.to_string());
+    }
 }

@@ -1,8 +1,6 @@
-//! What every process that the lab starts needs: signals, an end that is waited for, its last words, and a folder that goes
-//! with it.
+//! What every process that the lab starts needs: signals, an end that is waited for and its last log line.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
@@ -33,30 +31,4 @@ pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option
 /// The last line that says something.
 pub(crate) fn last_words(said: &str) -> &str {
     said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("nothing")
-}
-
-/// A folder that goes away with its value.
-#[derive(Debug)]
-pub(crate) struct Scratch(PathBuf);
-
-impl Scratch {
-    /// Makes the folder, with those above it.
-    ///
-    /// # Errors
-    /// What the file system says.
-    pub(crate) fn new(path: PathBuf) -> io::Result<Scratch> {
-        std::fs::create_dir_all(&path)?;
-        Ok(Scratch(path))
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // What cannot be removed is not worth failing a finished run for; the next one tries again.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
 }

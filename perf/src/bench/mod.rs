@@ -14,7 +14,6 @@
 //! | `child` | a broker of our own as a second process |
 //! | `cluster` | several of them, and the one that is killed |
 //! | `replication` | the same load with one replica, in turns |
-//! | `leftovers` | brokers and data of a bench or a comparison that was killed |
 //! | `host` | CPU time that others used meanwhile, or that the machine's host took |
 //! | `profile` | `perf` beside the broker |
 //! | `watch` | the live line, and the broker's CPU and memory while the load runs |
@@ -45,7 +44,6 @@ pub mod disk;
 pub mod floors;
 mod host;
 pub mod knobs;
-pub(crate) mod leftovers;
 pub mod limit;
 mod marks;
 pub mod noise;

@@ -15,7 +15,7 @@ use crate::exit;
 use crate::load::clock;
 use crate::places;
 use crate::report::terminal::{self, Screen};
-use crate::report::{calendar, machine, page, units, validity};
+use crate::report::{calendar, folder, machine, page, units, validity};
 
 /// What a run takes beside its warm-up and window: start, topic, read-back, stop and a disk that comes to rest. Seconds.
 const AROUND_A_RUN_S: f64 = 4.0;
@@ -74,11 +74,9 @@ pub fn run(args: &CompareArgs, known: Settings) -> anyhow::Result<u8> {
     compare::check_metrics(&args.metric)?;
     let sides = sides(args, known)?;
     let loads = [sides[0].of(&args.bench, known)?, sides[1].of(&args.bench, known)?];
-    let out = args.bench.out.clone().unwrap_or_else(|| {
-        let hardware_id = machine::fingerprint(&args.bench.data).hardware_id;
-        let now = u64::try_from(clock::wall_ms()).unwrap_or(0);
-        places::report(&format!("compare-{}", calendar::run_id(now, &hardware_id)))
-    });
+    let hardware_id = machine::fingerprint(&args.bench.data).hardware_id;
+    let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
+    let out = folder::create(args.bench.out.as_deref(), &format!("compare-{run_id}"))?;
     let dirs = ["a", "b"].map(|side| out.join(side));
     let open =
         |side: usize| Session::open(&BenchArgs { out: Some(dirs[side].clone()), ..loads[side].clone() });

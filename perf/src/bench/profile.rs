@@ -43,6 +43,7 @@ impl Profiler {
         if !answers.is_ok_and(|output| output.status.success()) {
             bail!(Precondition::new("--profile needs the program `perf`; on Debian it is in linux-perf"));
         }
+        crate::report::folder::claim(out, FILE).map_err(crate::exit::Usage::because)?;
         Ok(Profiler { out: out.to_path_buf() })
     }
 

@@ -6,8 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use anyhow::Context;
-
 use super::cluster::Killer;
 use super::knobs::Knobs;
 use super::profile::Profiler;
@@ -23,10 +21,9 @@ use crate::load::null::KEEP_BYTES_MAX;
 use crate::load::plan::Payload;
 use crate::load::warm::WarmWindow;
 use crate::load::{self, Outcome, clock};
-use crate::places;
 use crate::report::data::{BrokerFacts, LoadSettings, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::json::{Document, Produce};
-use crate::report::{Run, calendar, machine};
+use crate::report::{Run, calendar, folder, machine};
 use crate::security::SecurityArgs;
 use crate::security::certificate::Certificate;
 use crate::security::secrets::redacted;
@@ -75,8 +72,8 @@ impl Session {
         let (access, certificate) = access(&args, &file)?;
         let machine = machine::fingerprint(&args.data);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
-        let out = args.out.clone().unwrap_or_else(|| places::report(&run_id));
-        std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
+        let out = folder::create(args.out.as_deref(), &run_id)?;
+        Run::claim_files(&out).map_err(exit::Usage::because)?;
         let profiler = args.profile.then(|| Profiler::new(&out)).transpose()?;
         let (brokers, broker) = (args.brokers.clone(), BrokerFacts::foreign(""));
         Ok(Session {
@@ -158,18 +155,23 @@ impl Session {
         &self.run_id
     }
 
-    /// Carries out one load and forgets its topic, whatever came of it. A topic that cannot be deleted is told by
+    /// Carries out one load and deletes its topic if the load created it. A topic that cannot be deleted is told by
     /// [`Session::stop`]: the figures are none the worse for it.
     pub(super) fn measure(&mut self, mut settled: Settled, run_id: String) -> anyhow::Result<(Run, Outcome)> {
         let mut target = self.target.take().expect("the session was started");
         settled.plan.brokers.clone_from(&self.brokers);
         let mut killer = Killer { plan: &settled.plan, done: None };
-        let driven = self.drive(&settled, &mut target, settled.kill_one.then_some(&mut killer));
+        let created_topic = Arc::new(AtomicBool::new(false));
+        let driven =
+            self.drive(&settled, &mut target, created_topic.clone(), settled.kill_one.then_some(&mut killer));
         let killed = killer.done.flatten();
         let durability = target.durability(&settled.plan);
-        let forgotten = target.forget(&settled.plan);
+        if created_topic.load(Ordering::Relaxed)
+            && let Err(error) = target.delete_topic(&settled.plan)
+        {
+            self.left_behind = Some(error);
+        }
         self.target = Some(target);
-        self.left_behind = forgotten.err().or(self.left_behind.take());
         let (outcome, seen) = driven?;
         settled.plan.pace = outcome.pace;
         let plan = &settled.plan;
@@ -232,12 +234,13 @@ impl Session {
         &self,
         settled: &Settled,
         target: &mut Target,
+        created_topic: Arc<AtomicBool>,
         killer: Option<&mut Killer<'_>>,
     ) -> anyhow::Result<(Outcome, Seen)> {
         let (send, receive) = sync_channel(PROGRESS_QUEUE);
         let (plan, stop) = (settled.plan.clone(), Arc::clone(&self.stop));
         let generator = std::thread::Builder::new().name("load".to_string()).spawn(move || {
-            load::run(&plan, &stop, &mut |progress| {
+            load::run_tracking_topic(&plan, &stop, &created_topic, &mut |progress| {
                 let _ = send.try_send(load::Progress {
                     phase: progress.phase,
                     elapsed: progress.elapsed,

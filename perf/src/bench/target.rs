@@ -10,14 +10,17 @@ use super::child::{self, Broker, all_ready, version_of};
 use super::marks::Marking;
 use super::settle::Settled;
 use super::stages::{self, Look};
-use super::{around, cluster, disk, leftovers};
+use super::{around, cluster, disk};
 use crate::exit::{Usage, sentence};
 use crate::load::client::{Client, ClientError};
 use crate::load::cpus::usable_cpus;
 use crate::load::null::NullBroker;
 use crate::load::plan::Plan;
 use crate::load::setup::{delete_topic, topic_configs};
+use crate::places::create_unique_dir;
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
+use crate::report::folder;
+use crate::scratch::{self, Scratch};
 use crate::security::certificate::Certificate;
 
 /// A broker under load.
@@ -38,19 +41,19 @@ pub(super) struct Node {
     data: DataDir,
 }
 
-/// A directory that goes away with its value.
+/// The data directory of a broker that the benchmark started.
 #[derive(Debug)]
-pub(super) struct DataDir {
+struct DataDir {
     path: PathBuf,
-    keep: bool,
+    /// `None` with `--keep-data`.
+    scratch: Option<Scratch>,
 }
 
 impl Drop for DataDir {
     fn drop(&mut self) {
-        if !self.keep {
-            // What cannot be removed is not worth failing a finished run for; it is in perf/data.
-            let _ = std::fs::remove_dir_all(&self.path);
-            // Another bench may be at work beside it: then the folder is not empty and stays.
+        if let Some(scratch) = self.scratch.take() {
+            drop(scratch);
+            // Fails, as it should, while the parent holds anything else.
             let _ = self.path.parent().map(std::fs::remove_dir);
         }
     }
@@ -77,7 +80,7 @@ impl Target {
         }
         // What is not kept lies where it is found if nobody is left to remove it.
         let ours = args.data.join("bench");
-        leftovers::clear(&ours);
+        scratch::remove_abandoned(&ours);
         let exe = match &args.broker_binary {
             None => std::env::current_exe().context("find this binary")?,
             Some(exe) => exe.clone(),
@@ -92,16 +95,14 @@ impl Target {
         for ((id, cpu), more) in (1..).zip(cpus).zip(cluster::settings(*nodes)?) {
             // The first is called as if it were alone.
             let number = if id == 1 { String::new() } else { format!("-{id}") };
-            let path = if args.keep_data {
-                args.data.join(format!("{run_id}{number}"))
+            let data = if args.keep_data {
+                let path = create_unique_dir(&args.data.join(format!("{run_id}{number}")));
+                path.map(|path| DataDir { path, scratch: None })
             } else {
-                let own = ours.join(format!("own{number}-{}", std::process::id()));
-                // In a container the one before had the same number.
-                let _ = std::fs::remove_dir_all(&own);
-                own
+                let scratch = Scratch::new(&ours, &format!("own{number}"));
+                scratch.map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) })
             };
-            std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
-            let data = DataDir { path, keep: args.keep_data };
+            let data = data.with_context(|| format!("create a directory in {}", args.data.display()))?;
             if id == 1 {
                 disk::check(&data.path, disk::disk_bytes(plan, &args.set).saturating_mul(settled.copies()))?;
             }
@@ -111,7 +112,7 @@ impl Target {
                 None => cpu.to_string(),
             };
             let sets = [&args.set[..], &more[..]].concat();
-            let log = out.join(format!("broker{number}.log"));
+            let log = folder::claim(out, &format!("broker{number}.log")).map_err(Usage::because)?;
             starting.push(Broker::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
             places.push(data);
         }
@@ -226,8 +227,8 @@ impl Target {
         }
     }
 
-    /// Deletes the topic of a load that is over. A broker that is gone has none.
-    pub(super) fn forget(&self, plan: &Plan) -> anyhow::Result<()> {
+    /// Deletes the topic of a finished load. The caller must know that the load created it.
+    pub(super) fn delete_topic(&self, plan: &Plan) -> anyhow::Result<()> {
         let left = || format!("topic {} is left behind", plan.topic);
         match Client::connect_any(&plan.brokers, &plan.access)
             .and_then(|mut client| delete_topic(&mut client, &plan.topic))

@@ -49,8 +49,7 @@ pub(super) struct Scratch {
 impl Scratch {
     /// An empty directory below `parent`, which is made as well. Each file has `file_bytes`.
     pub(super) fn new(parent: &Path, file_bytes: u64) -> io::Result<Scratch> {
-        let dir = parent.join(format!("floors-{}", std::process::id()));
-        fs::create_dir_all(&dir)?;
+        let dir = crate::places::create_unique_dir(&parent.join(format!("floors-{}", std::process::id())))?;
         Ok(Scratch { dir, file_bytes, made: 0, recycled: None })
     }
 

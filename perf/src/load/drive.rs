@@ -92,13 +92,25 @@ pub(super) struct Drive<'a> {
 /// # Errors
 /// What stands in the way of starting. Once the load runs, what ends it early is part of the outcome.
 pub fn run(plan: &Plan, stop: &AtomicBool, watch: &mut dyn FnMut(&Progress)) -> Result<Outcome, LoadError> {
+    run_tracking_topic(plan, stop, &AtomicBool::new(false), watch)
+}
+
+/// Like [`run`], and sets `created_topic` once the broker has confirmed that this run created the topic. Only then may the
+/// caller delete it.
+pub fn run_tracking_topic(
+    plan: &Plan,
+    stop: &AtomicBool,
+    created_topic: &AtomicBool,
+    watch: &mut dyn FnMut(&Progress),
+) -> Result<Outcome, LoadError> {
     plan.check()?;
     pin(plan.core);
     let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
     let began_ns = now_ns();
     let since_ms = || (now_ns() - began_ns) as f64 / 1e6;
     let partitions = plan.partitions as i32;
-    create_topic_of(&mut client, &plan.topic, partitions, plan.replication, &plan.topic_configs)?;
+    let on_created = || created_topic.store(true, Ordering::Relaxed);
+    create_topic_of(&mut client, &plan.topic, partitions, plan.replication, &plan.topic_configs, on_created)?;
     let created_ms = since_ms();
     let view = await_topic(&mut client, &plan.topic, Some(partitions))?;
     let setup = Setup { created_ms, led_ms: since_ms(), touched_ms: 0.0 };

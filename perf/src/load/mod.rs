@@ -71,7 +71,7 @@ mod transaction;
 mod waiting;
 pub mod warm;
 
-pub use drive::run;
+pub use drive::{run, run_tracking_topic};
 pub use login::LoginError;
 pub use outcome::{Failover, Outcome, Phase, Progress};
 pub use prepare::{CALIBRATION, Setup};

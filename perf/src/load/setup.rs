@@ -71,17 +71,20 @@ pub fn create_topic(
 }
 
 /// Creates a topic of any size: one of very many partitions begins with as many as one request may ask for and grows.
+/// `on_created` is called as soon as the topic exists, because growing it may still fail.
 pub fn create_topic_of(
     client: &mut Client,
     name: &str,
     partitions: i32,
     replication: i16,
     configs: &[(String, String)],
+    on_created: impl FnOnce(),
 ) -> Result<(), ClientError> {
     // A broker that cannot grow topics makes them as they are asked for.
     let grows = client.versions().of(ApiKey::CreatePartitions).is_some();
     let mut there = if grows { partitions.min(PARTITIONS_AT_ONCE) } else { partitions };
     create_topic(client, name, there, replication, configs)?;
+    on_created();
     while there < partitions {
         // One that has no leaders yet may be unknown to the next request.
         await_topic(client, name, Some(there))?;

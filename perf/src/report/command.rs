@@ -163,6 +163,7 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
     } else {
         page::page(&run::read(dir)?)
     };
+    super::folder::check_documents(dir).map_err(exit::Usage::because)?;
     let file = dir.join("index.html");
     std::fs::write(&file, html).with_context(|| format!("cannot write {}", file.display()))?;
     println!("{}", file.display());

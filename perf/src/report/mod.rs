@@ -14,6 +14,7 @@ pub mod curve;
 pub mod data;
 pub mod disk;
 pub mod floors;
+pub(crate) mod folder;
 pub mod hlog;
 pub mod json;
 pub mod live;

@@ -11,7 +11,7 @@ use hdrhistogram::Histogram;
 use super::data::{CheckVerdict, Counts, Interval, LatencySet, SCHEMA_VERSION, Verdict, latency_histogram};
 use super::hlog::{self, tagged};
 use super::json::{Document, IntervalDocument, Percentiles, Produce};
-use super::page;
+use super::{folder, page};
 
 /// The largest `report.json` that is read.
 const REPORT_BYTES_MAX: u64 = 64 << 20;
@@ -53,6 +53,15 @@ impl Run {
         self
     }
 
+    /// Fails if [`Run::write`] would overwrite a file in `dir` that no report created.
+    pub(crate) fn claim_files(dir: &Path) -> io::Result<()> {
+        folder::check_documents(dir)?;
+        for (tag, _) in tagged(&LatencySet::default()) {
+            folder::claim(dir, &format!("{tag}.hgrm"))?;
+        }
+        folder::claim(dir, "latency.hlog").map(drop)
+    }
+
     /// Writes its files into `dir`, which is created when missing: `report.json`, `index.html`,
     /// `latency.hlog` and one `.hgrm` per operation that has samples.
     ///
@@ -60,6 +69,7 @@ impl Run {
     /// What the file system says.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)?;
+        Run::claim_files(dir)?;
         let mut text = serde_json::to_string_pretty(&self.document).map_err(io::Error::other)?;
         text.push('\n');
         fs::write(dir.join("report.json"), text)?;

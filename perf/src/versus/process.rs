@@ -17,7 +17,8 @@ use crate::bench::child::Usage;
 use crate::exit::Precondition;
 use crate::load::access::Access;
 use crate::load::client::Client;
-use crate::process::{Scratch, end_within, last_words};
+use crate::process::{end_within, last_words};
+use crate::scratch::Scratch;
 use crate::security::certificate::Certificate;
 
 /// How often a starting broker is asked whether it is there.
@@ -105,8 +106,8 @@ pub(super) struct Running {
 impl Running {
     /// Starts `peer` in an empty folder named after `role` and waits until it is ready.
     pub(super) fn start(peer: &Peer, home: &Path, place: &Place, role: &str) -> anyhow::Result<Running> {
-        let dir = std::path::absolute(place.data.join(format!("{role}-{}", std::process::id())))?;
-        let scratch = Scratch::new(dir).with_context(|| format!("make room for {}", peer.title))?;
+        let scratch = Scratch::new(&std::path::absolute(&place.data)?, role)
+            .with_context(|| format!("make room for {}", peer.title))?;
         let [run, data] = ["run", "data"].map(|name| scratch.path().join(name));
         for dir in [&run, &data] {
             std::fs::create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;

@@ -19,8 +19,7 @@ use super::{estimate, goals, table};
 use crate::bench::{self, quantity::Span};
 use crate::exit;
 use crate::load::clock;
-use crate::places;
-use crate::report::{calendar, machine, page};
+use crate::report::{calendar, folder, machine, page};
 use crate::security::certificate::Certificate;
 
 /// The description of our own broker.
@@ -50,11 +49,9 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     bench::disk::check(&args.data, 0)?;
     let machine = machine::fingerprint(&args.data);
     let started_unix_ms = u64::try_from(clock::wall_ms()).unwrap_or(0);
-    let out = args.out.clone().unwrap_or_else(|| {
-        let run = calendar::run_id(started_unix_ms, &machine.hardware_id);
-        places::report(&format!("versus-{}-{run}", args.peer))
-    });
-    std::fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
+    let run_id = calendar::run_id(started_unix_ms, &machine.hardware_id);
+    let out = folder::create(args.out.as_deref(), &format!("versus-{}-{run_id}", args.peer))?;
+    folder::claim(&out, "table.md").map_err(exit::Usage::because)?;
     let earlier = earlier(&out);
     check_machine(earlier.as_ref(), &machine.hardware_id).map_err(exit::Usage::because)?;
     let mut done = finished(&out, &rows)?;
@@ -78,7 +75,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
         cores: args.broker_cores.clone(),
         certificate: rows.iter().any(|row| row.needs_tls()).then(Certificate::new).transpose()?.map(Arc::new),
     };
-    match bench::leftovers::clear(&place.data) {
+    match crate::scratch::remove_abandoned(&place.data) {
         0 => {}
         cleared => eprintln!("note    removed what {cleared} brokers of a killed comparison had left"),
     }

@@ -1,6 +1,7 @@
 //! The binary as people use it: one program, one module a subject.
 
 mod bench;
+mod bench_cleanup;
 mod bench_variants;
 mod brokers;
 mod cli;

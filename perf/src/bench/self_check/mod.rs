@@ -24,8 +24,8 @@ use crate::load::interval::Clock;
 use crate::load::plan::{Arrivals, Mode};
 use crate::load::{self, Outcome, Phase};
 use crate::places;
-use crate::process::Scratch;
 use crate::report::units;
+use crate::scratch::Scratch;
 use arithmetic::{Row, TOLERANCE, demanded, elsewhere_max_us};
 
 /// Intervals as tools that average have them.
@@ -148,7 +148,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     let cpus = usable_cpus();
     plan.core = cpus.get(1).copied();
     std::fs::create_dir_all(&args.data).with_context(|| format!("create {}", args.data.display()))?;
-    let place = Scratch::new(args.data.join(format!("self-check-{}", std::process::id())))?;
+    let place = Scratch::new(&args.data, "self-check")?;
     disk::check(place.path(), disk::disk_bytes(&plan, &[]))?;
     let core = cpus.first().copied().unwrap_or(0).to_string();
     let broker = Broker::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;

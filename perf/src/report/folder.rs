@@ -1,0 +1,90 @@
+//! The folder of a report. A report may replace an earlier report, but no other file.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+use crate::exit::Usage;
+use crate::places;
+
+/// Lists the files that a run may write, so that the same command can be repeated after a run that left logs but no report.
+const MANIFEST: &str = ".ringlog-files";
+
+/// Text near the start of every JSON document of a report.
+const JSON_SIGNATURE: &str = "\"schema_version\"";
+
+/// The files that can be recognised as Ringlog's, with text that every release puts near their start.
+const SIGNATURES: [(&str, &str); 5] = [
+    ("index.html", "content=\"default-src 'none'; style-src 'unsafe-inline'"),
+    ("report.json", JSON_SIGNATURE),
+    ("curve.json", JSON_SIGNATURE),
+    ("comparison.json", JSON_SIGNATURE),
+    ("versus.json", JSON_SIGNATURE),
+];
+
+const SIGNATURE_WITHIN_BYTES: u64 = 1024;
+
+/// Creates the folder given with `--out`, or else a new one that is named after `default_name`.
+pub(crate) fn create(out: Option<&Path>, default_name: &str) -> anyhow::Result<PathBuf> {
+    let Some(dir) = out else {
+        let dir = places::report(default_name);
+        return places::create_unique_dir(&dir).with_context(|| format!("cannot create {}", dir.display()));
+    };
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    check_documents(dir).map_err(Usage::because)?;
+    Ok(dir.to_path_buf())
+}
+
+/// Fails if `dir` holds a foreign file under the name of a report's page or document.
+pub(crate) fn check_documents(dir: &Path) -> io::Result<()> {
+    let foreign = SIGNATURES.iter().find(|(name, text)| has_signature(&dir.join(name), text) == Some(false));
+    foreign.map_or(Ok(()), |(name, _)| Err(would_overwrite(&dir.join(name))))
+}
+
+/// Returns the path for a log or another file whose content does not show its origin. It may exist only if an earlier run
+/// claimed it too, or as part of a report without a manifest, as earlier releases wrote them.
+pub(crate) fn claim(dir: &Path, name: &str) -> io::Result<PathBuf> {
+    let path = dir.join(name);
+    let manifest = fs::read_to_string(dir.join(MANIFEST)).ok();
+    let holds_report =
+        || SIGNATURES.iter().any(|(name, text)| has_signature(&dir.join(name), text) == Some(true));
+    match manifest {
+        Some(names) if names.lines().any(|claimed| claimed == name) => {}
+        None if holds_report() => {}
+        _ if path.exists() => return Err(would_overwrite(&path)),
+        names => fs::write(dir.join(MANIFEST), format!("{}{name}\n", names.unwrap_or_default()))?,
+    }
+    Ok(path)
+}
+
+/// `None` if the file is missing or empty. A shell redirection of `--json` creates an empty one before the run starts.
+fn has_signature(path: &Path, signature: &str) -> Option<bool> {
+    let mut start = Vec::new();
+    File::open(path).ok()?.take(SIGNATURE_WITHIN_BYTES).read_to_end(&mut start).ok()?;
+    (!start.is_empty()).then(|| String::from_utf8_lossy(&start).contains(signature))
+}
+
+fn would_overwrite(path: &Path) -> io::Error {
+    let advice =
+        "is not part of a Ringlog report and would be overwritten: move it, or choose another folder";
+    io::Error::new(io::ErrorKind::AlreadyExists, format!("{} {advice}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_is_replaced_only_if_an_earlier_run_wrote_it() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(claim(dir.path(), "broker.log").unwrap(), "ours").unwrap();
+        fs::write(dir.path().join("report.json"), "{\"schema_version\": 1}").unwrap();
+        fs::write(dir.path().join("perf.data"), "the user's").unwrap();
+        assert!(claim(dir.path(), "broker.log").is_ok());
+        assert!(claim(dir.path(), "perf.data").is_err());
+        fs::remove_file(dir.path().join(MANIFEST)).unwrap();
+        assert!(claim(dir.path(), "broker.log").is_ok(), "the report of an earlier release");
+    }
+}

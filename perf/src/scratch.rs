@@ -1,0 +1,133 @@
+//! Temporary data directories, and the cleanup of those that a killed benchmark left behind.
+//!
+//! A directory is deleted only if it holds the marker file that [`Scratch::new`] writes; its name proves nothing. The owner
+//! keeps the marker locked, which also works between containers that cannot see each other's processes.
+
+use std::fs::{self, File, read_dir, read_link};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::places;
+
+const MARKER: &str = ".ringlog-scratch";
+
+/// The file that a running broker keeps locked in its data directory.
+const BROKER_LOCK: &str = "lock";
+
+/// A new directory that is deleted on drop.
+#[derive(Debug)]
+pub(crate) struct Scratch {
+    path: PathBuf,
+    _marker: File,
+}
+
+impl Scratch {
+    /// Creates a directory in `parent`, named after `role` and this process. An existing directory is never reused.
+    pub(crate) fn new(parent: &Path, role: &str) -> io::Result<Scratch> {
+        let path = places::create_unique_dir(&parent.join(format!("{role}-{}", std::process::id())))?;
+        // Locked before it gets its name, or a concurrent cleanup would take the directory for abandoned.
+        let marker = tempfile::NamedTempFile::new_in(&path)?;
+        marker.as_file().lock()?;
+        Ok(Scratch { _marker: marker.persist(path.join(MARKER))?, path })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // A failed cleanup is not worth failing a finished run for.
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}
+
+/// Deletes the scratch directories in `parent` whose owner has died, after killing the brokers that still run in them. Returns
+/// their number.
+pub(crate) fn remove_abandoned(parent: &Path) -> usize {
+    let entries = read_dir(parent).into_iter().flatten().flatten();
+    let abandoned: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|dir| is_abandoned(dir)).collect();
+    for dir in &abandoned {
+        kill_brokers_in(dir);
+        // The next run tries again.
+        let _ = fs::remove_dir_all(dir);
+    }
+    abandoned.len()
+}
+
+fn is_abandoned(dir: &Path) -> bool {
+    let is_locked = |name| File::open(dir.join(name)).ok().map(|file| file.try_lock_shared().is_err());
+    is_locked(MARKER) == Some(false) && is_locked(BROKER_LOCK) != Some(true)
+}
+
+/// Kills the processes whose working directory is in `dir`. Brokers have no standard input, which tells them from a user's shell.
+fn kill_brokers_in(dir: &Path) {
+    let Ok(dir) = dir.canonicalize() else { return };
+    for process in read_dir("/proc").into_iter().flatten().flatten() {
+        let pid = process.file_name().to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw);
+        let inside = read_link(process.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(&dir));
+        let reads = read_link(process.path().join("fd/0")).is_ok_and(|input| input != Path::new("/dev/null"));
+        if let Some(pid) = pid.filter(|_| inside && !reads) {
+            // It may have exited already.
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{Child, Command, Stdio};
+
+    use super::*;
+
+    fn abandoned_dir(parent: &Path) -> PathBuf {
+        let dir = parent.join("abandoned");
+        fs::create_dir(&dir).unwrap();
+        fs::write(dir.join(MARKER), "").unwrap();
+        dir
+    }
+
+    fn broker_in(dir: &Path) -> Child {
+        Command::new("sleep").arg("60").current_dir(dir).stdin(Stdio::null()).spawn().unwrap()
+    }
+
+    #[test]
+    fn only_abandoned_directories_and_their_brokers_are_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let (abandoned, live) = (abandoned_dir(parent.path()), Scratch::new(parent.path(), "live").unwrap());
+        let (mut orphan, mut running) = (broker_in(&abandoned), broker_in(live.path()));
+        let mut shell = Command::new("cat").current_dir(&abandoned).stdin(Stdio::piped()).spawn().unwrap();
+        assert_eq!(remove_abandoned(parent.path()), 1);
+        assert!(!abandoned.exists() && live.path().exists());
+        assert!(!orphan.wait().unwrap().success());
+        assert!(running.try_wait().unwrap().is_none());
+        assert!(shell.wait().unwrap().success());
+        running.kill().unwrap();
+        running.wait().unwrap();
+    }
+
+    #[test]
+    fn a_directory_stays_while_a_broker_holds_its_lock() {
+        let parent = tempfile::tempdir().unwrap();
+        let lock = File::create(abandoned_dir(parent.path()).join(BROKER_LOCK)).unwrap();
+        lock.lock().unwrap();
+        assert_eq!(remove_abandoned(parent.path()), 0);
+        lock.unlock().unwrap();
+        assert_eq!(remove_abandoned(parent.path()), 1);
+    }
+
+    #[test]
+    fn an_existing_directory_of_the_same_name_is_left_alone() {
+        let parent = tempfile::tempdir().unwrap();
+        let existing = parent.path().join(format!("own-{}", std::process::id()));
+        fs::create_dir(&existing).unwrap();
+        drop(Scratch::new(parent.path(), "own").unwrap());
+        assert_eq!(remove_abandoned(parent.path()), 0);
+        let left: Vec<PathBuf> =
+            read_dir(parent.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+        assert_eq!(left, [existing]);
+    }
+}

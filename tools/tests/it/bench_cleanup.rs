@@ -1,0 +1,72 @@
+//! `ringlog bench` deletes and overwrites only what it created.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::brokers::ringlog;
+use crate::harness::{Broker, directory};
+
+fn bench(dir: &Path, arguments: &str) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args("bench --rate 200 --warmup 0s --duration 300ms --disk-budget 100MiB --data data".split(' '));
+    command.args(arguments.split(' ')).current_dir(dir).output().expect("the binary runs")
+}
+
+/// Exit code 6 only says that the machine was too busy for valid figures.
+#[track_caller]
+fn assert_finished(output: &Output) {
+    assert!(matches!(output.status.code(), Some(0 | 6)), "{output:?}");
+}
+
+#[test]
+fn an_existing_topic_stays_and_a_created_one_is_deleted() {
+    let (dir, broker) = (directory(), Broker::start_on("0", &[]));
+    let address = broker.addr().to_string();
+    ringlog(&address, "produce -t orders", "first order\n");
+    let refused = bench(dir.path(), &format!("-b {address} --topic orders"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("TOPIC_ALREADY_EXISTS"), "{refused:?}");
+    assert_eq!(ringlog(&address, "consume -t orders -e", ""), "first order\n");
+
+    assert_finished(&bench(dir.path(), &format!("-b {address} --topic temporary")));
+    assert!(!ringlog(&address, "topic list", "").contains("temporary"));
+}
+
+#[test]
+fn a_directory_that_is_only_named_like_a_leftover_stays() {
+    let dir = directory();
+    let results = dir.path().join("data/bench/results-20260101");
+    fs::create_dir_all(&results).unwrap();
+    assert_finished(&bench(dir.path(), "--out run"));
+    assert!(results.exists());
+}
+
+#[test]
+fn a_report_overwrites_no_foreign_file() {
+    for name in ["index.html", "report.json", "latency.hlog", "broker.log"] {
+        let dir = directory();
+        fs::write(dir.path().join(name), "the user's").unwrap();
+        let refused = bench(dir.path(), "--out .");
+        assert!(fs::read(dir.path().join(name)).unwrap() == b"the user's", "{name} was overwritten");
+        assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains(name), "{refused:?}");
+    }
+}
+
+#[test]
+fn an_explicit_folder_can_be_used_again() {
+    let dir = directory();
+    assert_finished(&bench(dir.path(), "--null --out run"));
+    assert_finished(&bench(dir.path(), "--null --out run"));
+}
+
+#[test]
+fn concurrent_runs_get_separate_report_folders() {
+    let dir = directory();
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| assert_finished(&bench(dir.path(), "--null")));
+        }
+    });
+    assert_eq!(fs::read_dir(dir.path().join("ringlog-runs")).unwrap().count(), 3);
+}
