@@ -144,10 +144,9 @@ impl Board {
         self.clock.say()
     }
 
-    /// The question of a page that this core has yet to answer.
-    #[must_use]
-    pub fn question(&self, core: &Core) -> Option<u64> {
-        self.lag.open(usize::from(core.id.0))
+    /// Waits until a page asks a question that is newer than `answered`.
+    pub async fn next_question(&self, core: &Core, answered: u64) -> u64 {
+        self.lag.next_question(usize::from(core.id.0), answered).await
     }
 
     /// This core's answer to it.
@@ -155,10 +154,11 @@ impl Board {
         self.lag.answer(usize::from(core.id.0), question, answer);
     }
 
-    /// What each core has to say of its groups and logs, asked now.
+    /// Has every core publish now, and returns the reports with the figures of groups and logs.
     #[must_use]
-    pub fn ask(&self) -> Vec<Arc<Answer>> {
-        self.lag.ask()
+    pub fn refresh(&self) -> (Vec<CoreReport>, Vec<Arc<Answer>>) {
+        let answers = self.lag.ask();
+        (self.read(), answers)
     }
 
     /// The newest report of each core.

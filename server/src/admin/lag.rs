@@ -1,10 +1,12 @@
-//! What only a page wants to know, on demand: it asks, and each core answers when it next comes by the board.
+//! A page's request for fresh figures: it wakes every core and waits for the responses.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use engine::node::{GroupLag, TopicLogs};
+use futures_util::task::AtomicWaker;
 
 use super::brokers::Known;
 
@@ -29,20 +31,24 @@ pub(super) struct LagDesk {
     asked: AtomicU64,
     answers: Mutex<Vec<(u64, Arc<Answer>)>>,
     answered: Condvar,
+    wakers: Vec<AtomicWaker>,
 }
 
 impl LagDesk {
     /// A desk for that many cores.
     pub(super) fn new(cores: usize) -> LagDesk {
         let answers = Mutex::new(vec![(0, Arc::default()); cores]);
-        LagDesk { asked: AtomicU64::new(0), answers, answered: Condvar::new() }
+        let wakers = (0..cores).map(|_| AtomicWaker::new()).collect();
+        LagDesk { asked: AtomicU64::new(0), answers, answered: Condvar::new(), wakers }
     }
 
-    /// The question that `core` has not answered yet, if there is one. Waits for nobody.
-    pub(super) fn open(&self, core: usize) -> Option<u64> {
-        let asked = self.asked.load(Ordering::Acquire);
-        let answers = self.answers.try_lock().ok()?;
-        (answers[core].0 < asked).then_some(asked)
+    /// Waits for a question that is newer than `answered`, and returns its number.
+    pub(super) fn next_question(&self, core: usize, answered: u64) -> impl Future<Output = u64> {
+        std::future::poll_fn(move |context| {
+            self.wakers[core].register(context.waker());
+            let asked = self.asked.load(Ordering::Acquire);
+            if asked > answered { Poll::Ready(asked) } else { Poll::Pending }
+        })
     }
 
     /// A core's answer. The lock is only ever held to move an answer in or to count references.
@@ -55,6 +61,7 @@ impl LagDesk {
     /// Asks every core, and waits for the answers.
     pub(super) fn ask(&self) -> Vec<Arc<Answer>> {
         let question = self.asked.fetch_add(1, Ordering::AcqRel) + 1;
+        self.wakers.iter().for_each(AtomicWaker::wake);
         let deadline = Instant::now() + PATIENCE;
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         while answers.iter().any(|(answered, _)| *answered < question) {

@@ -9,7 +9,7 @@
 //! | `/damage` `/scrub` `/clock` | one JSON object a line; `POST /clock/accept` is an operator's word that the wall clock is right |
 //!
 //! Cores put copies of their numbers on a [`Board`] four times a second; the thread reads them there and never touches a
-//! core's state. What groups and topics have is asked for by a page and answered by each core at its next turn. One client is
+//! core's state. `/`, `/metrics` and `/histograms` first wake the cores for fresh figures. One client is
 //! served at a time, each with a deadline.
 
 mod board;
@@ -60,8 +60,7 @@ pub fn listen(addr: SocketAddr, keys: Option<Arc<Live>>, board: Arc<Board>) -> s
 }
 
 fn metrics(board: &Board) -> String {
-    // Read before the wait: a report holds these against `/histograms`, and asks for both when its window ends.
-    let (reports, answers) = (board.read(), board.ask());
+    let (reports, answers) = board.refresh();
     let mut page = page::render(&reports);
     lag_page::render(&mut page, answers.iter().map(|answer| &answer.lag), clocks::now().wall.0);
     topics::render(&mut page, &topics::joined(answers.iter().flat_map(|answer| &answer.logs)));
@@ -70,7 +69,7 @@ fn metrics(board: &Board) -> String {
 }
 
 fn home(board: &Board) -> String {
-    let (reports, answers) = (board.read(), board.ask());
+    let (reports, answers) = board.refresh();
     let health = health::of(board.standing(), &reports);
     home::render(&home::Home {
         health: &health,
@@ -121,7 +120,7 @@ fn page(asked: &http::Asked, board: &Board) -> std::io::Result<Page> {
             Ok((status, TEXT, clock::lines(&board.read())))
         }
         "/clock" => fine(clock::lines(&board.read())),
-        "/histograms" => fine(histograms::render(&board.read())?),
+        "/histograms" => fine(histograms::render(&board.refresh().0)?),
         "/metrics" => fine(metrics(board)),
         "/damage" => fine(board.read().iter().map(|core| &*core.damage).collect()),
         "/scrub" => fine(damage::scrub_lines(&board.read())),

@@ -34,6 +34,9 @@ use crate::runtime::{Core, CoreRuntime, Handler, clock};
 /// How often the metrics page is brought up to date.
 const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 
+/// Keeps a scraper in a tight loop from occupying the cores.
+const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
+
 /// How long a core that ends waits for what the disk still does for it.
 const DISK_WAIT: Duration = Duration::from_secs(2);
 
@@ -289,6 +292,7 @@ pub(super) fn connection_limits(settings: &BrokerSettings, descriptors: Descript
 
 async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
     let mut times = LagTimes::default();
+    let (mut question, mut answered) = (None, 0);
     loop {
         let word = board.clock_word(&core);
         if word.is_some() {
@@ -298,14 +302,20 @@ async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
         if let Some(word) = word {
             board.heed_clock_word(&core, word);
         }
-        if let Some(question) = board.question(&core) {
+        if let Some(question) = question {
             let (image, own) = (core.catalog().image().clone(), core.node.id);
             let cluster = core.quorum_members().map(|(leader, voters)| Known { image, own, leader, voters });
             let answer =
                 Answer { lag: core.group_lag(&mut times).await, logs: core.topic_logs().await, cluster };
             board.answer(&core, question, answer);
+            answered = question;
+            sleep(SCRAPE_PAUSE).await;
         }
-        sleep(PUBLISH_EVERY).await;
+        question = match select(pin!(board.next_question(&core, answered)), pin!(sleep(PUBLISH_EVERY))).await
+        {
+            Either::Left((question, _)) => Some(question),
+            Either::Right(_) => None,
+        };
     }
 }
 

@@ -59,6 +59,19 @@ fn topics_and_the_process_have_their_figures() {
     }
 }
 
+#[test]
+fn a_scrape_counts_everything_acknowledged_before_it() {
+    let broker = broker();
+    let mut client = broker.client();
+    for records in 3..8 {
+        client.produce("orders", 0, -1, &batch(&[b"another"]));
+        assert_eq!(
+            harness::samples(&broker.metrics(), "ringlog_records_appended_total"),
+            [f64::from(records)]
+        );
+    }
+}
+
 /// Every metric that an alert or a panel asks for is one that a broker has.
 #[test]
 fn alerts_and_dashboard_ask_for_metrics_that_exist() {

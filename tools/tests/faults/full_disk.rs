@@ -174,7 +174,7 @@ fn producers_are_refused_in_time_and_everything_else_goes_on() {
         });
     }
     let count = counts[0];
-    assert!(broker.counted("ringlog_produce_refused_no_space") > 0);
+    assert!(broker.metric("ringlog_produce_refused_no_space") > 0);
     assert_eq!(
         broker.metric_of_cores("ringlog_disk_full_errors"),
         [0, 0],

@@ -72,7 +72,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
         write_each(&mut client, "many", PARTITIONS, round, LARGE);
     }
     until_appended(&broker, (PARTITIONS * ROUNDS) as u64);
-    assert_eq!(broker.counted("ringlog_segment_errors"), 0);
+    assert_eq!(broker.metric("ringlog_segment_errors"), 0);
     let read_back = |client: &mut Client| {
         for index in 0..PARTITIONS {
             for round in 0..ROUNDS {
@@ -94,7 +94,7 @@ fn three_hundred_partitions_are_written_and_read_with_128_descriptors() {
     let mut client = broker.client();
     read_back(&mut client);
     assert!(broker.metric("ringlog_files_open") <= 32, "half of what is not set aside");
-    assert_eq!(broker.counted("ringlog_segment_errors"), 0);
+    assert_eq!(broker.metric("ringlog_segment_errors"), 0);
     broker.kill();
 }
 
@@ -135,7 +135,7 @@ fn connections_take_no_descriptors_from_segments() {
     write_each(&mut client, "many", 100, 0, LARGE);
     write_each(&mut client, "many", 100, 1, LARGE);
     until_appended(&broker, 200);
-    assert_eq!(broker.counted("ringlog_segment_errors"), 0);
+    assert_eq!(broker.metric("ringlog_segment_errors"), 0);
     assert!(broker.metric("ringlog_accepts_refused_total") > 0);
     drop(crowd);
 }

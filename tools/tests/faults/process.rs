@@ -93,13 +93,7 @@ impl Process {
         page(self.admin, path)
     }
 
-    /// As [`Process::metric`], with what was done just before this call: a page is answered when the cores have published again.
-    pub(crate) fn counted(&self, name: &str) -> u64 {
-        self.page("/metrics");
-        self.metric(name)
-    }
-
-    /// A metric, summed over the cores, as they published it up to a quarter of a second ago: one to wait for.
+    /// A metric, summed over the cores.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         self.metric_of_cores(name).iter().sum()
     }

@@ -97,7 +97,7 @@ fn lost_with_the_power(flush_messages: u64) -> Option<Vec<usize>> {
     let process = Process::start(&rig.data(), "0", &SMALL);
     let mut lanes = load(process, flush_messages, &SIZES, 48 << 20, || rig.cut_power());
     let process = Process::start(&rig.after_power_cut(), "0", &SMALL);
-    assert_eq!(process.counted("ringlog_partitions_fenced"), 0, "a power cut is no damage");
+    assert_eq!(process.metric("ringlog_partitions_fenced"), 0, "a power cut is no damage");
     let lost = |lane: &mut Lane| {
         let log = Log::read(&mut process.client(), "t", lane.shape.partition);
         let told = std::mem::replace(&mut lane.acknowledged, (0..log.len() as i64).collect());

@@ -69,7 +69,7 @@ fn a_disk_that_takes_no_writes_costs_no_acknowledged_record_and_service_returns(
         let value = format!("after {i}");
         acknowledged.push((try_produce(&broker, "t", &value).expect("online again"), value));
     }
-    assert!(broker.counted("ringlog_journals_failed") > 0);
+    assert!(broker.metric("ringlog_journals_failed") > 0);
     assert_eq!(
         broker.client().create_topic("after", 1, &[]),
         ErrorCode::None,
@@ -80,7 +80,7 @@ fn a_disk_that_takes_no_writes_costs_no_acknowledged_record_and_service_returns(
     for (offset, value) in &acknowledged {
         assert_eq!(stored[*offset as usize], (*offset, value.clone().into_bytes()));
     }
-    assert_eq!((broker.text("/damage"), broker.counted("ringlog_partitions_fenced")), (String::new(), 0));
+    assert_eq!((broker.text("/damage"), broker.metric("ringlog_partitions_fenced")), (String::new(), 0));
     // What is on the disk now is the simulator's business: this file system lost names with its writes.
     broker.kill();
 }
