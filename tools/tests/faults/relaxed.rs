@@ -77,13 +77,13 @@ fn a_broker_that_is_killed_between_checkpoints_has_lost_nothing() {
 
 #[test]
 fn a_disk_that_is_slower_than_the_producers_holds_them_back() {
-    let Some(rig) = Rig::with(Fault::Slow(5)) else { return };
+    let rig = Rig::with(Fault::Slow(5));
     killed_under_load(&rig.data(), 24 << 20);
 }
 
 #[test]
 fn a_journal_that_is_larger_than_the_memory_of_its_cgroup_kills_nobody() {
-    let Some(cage) = Cage::build("relaxed") else { return };
+    let cage = Cage::build("relaxed");
     let dir = directory();
     let data = dir.path().join("data");
     let mut lanes = load(cage.start(&data, &[]), NEVER, &[SIZES[0]; 2], LIMIT + LIMIT / 4, || {});
@@ -92,8 +92,8 @@ fn a_journal_that_is_larger_than_the_memory_of_its_cgroup_kills_nobody() {
 }
 
 /// Records that each partition lost with the power. What is left is the beginning of what it had.
-fn lost_with_the_power(flush_messages: u64) -> Option<Vec<usize>> {
-    let mut rig = Rig::with(Fault::PowerLoss)?;
+fn lost_with_the_power(flush_messages: u64) -> Vec<usize> {
+    let mut rig = Rig::with(Fault::PowerLoss);
     let process = Process::start(&rig.data(), "0", &SMALL);
     let mut lanes = load(process, flush_messages, &SIZES, 48 << 20, || rig.cut_power());
     let process = Process::start(&rig.after_power_cut(), "0", &SMALL);
@@ -106,14 +106,14 @@ fn lost_with_the_power(flush_messages: u64) -> Option<Vec<usize>> {
     };
     let lost = lanes.iter_mut().map(lost).collect();
     process.stop();
-    Some(lost)
+    lost
 }
 
 #[test]
 fn a_power_cut_takes_what_flush_messages_allows_and_no_more_than_the_journal_holds() {
-    let Some(lost) = lost_with_the_power(20) else { return };
+    let lost = lost_with_the_power(20);
     assert!(lost.iter().all(|lost| *lost < 20), "{lost:?}");
-    let Some(lost) = lost_with_the_power(NEVER) else { return };
+    let lost = lost_with_the_power(NEVER);
     let bytes: usize = lost.iter().zip(SIZES).map(|(lost, size)| lost * size).sum();
     assert!(bytes <= 16 << 20, "{lost:?}");
 }

@@ -39,23 +39,14 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// Builds one whose reads and writes fail; `None` where that cannot be done, after saying why.
-    pub(crate) fn build() -> Option<Rig> {
+    /// Builds a disk whose reads and writes can fail.
+    pub(crate) fn build() -> Rig {
         Rig::with(Fault::Errors)
     }
 
     /// As [`Rig::build`], for any fault.
-    pub(crate) fn with(fault: Fault) -> Option<Rig> {
-        match Rig::try_build(fault) {
-            Ok(rig) => Some(rig),
-            Err(why) => {
-                let required = std::env::var("FAULT_RIG").is_ok_and(|v| v == "required");
-                assert!(!required, "no disk rig: {why}");
-                // Past the test harness, which shows only what failed.
-                let _ = writeln!(std::io::stderr(), "SKIPPED, no disk rig: {why}");
-                None
-            }
-        }
+    pub(crate) fn with(fault: Fault) -> Rig {
+        Rig::try_build(fault).expect("this test needs root, loop devices, nbdkit, nbdfuse and e2fsprogs")
     }
 
     fn try_build(fault: Fault) -> Result<Rig, String> {

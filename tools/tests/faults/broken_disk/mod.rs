@@ -1,8 +1,7 @@
 //! A real broker on a disk that fails: nbdkit's error filter under a loop device with ext4, and files that
 //! were damaged while the broker was down.
 //!
-//! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin and fuse3. Where it cannot be
-//! built the tests that need it say why and end; `FAULT_RIG=required` makes that a failure.
+//! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin and fuse3.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,7 +32,7 @@ fn try_produce(broker: &Process, topic: &str, value: &str) -> Result<i64, ErrorC
 
 #[test]
 fn a_disk_that_takes_no_writes_costs_no_acknowledged_record_and_service_returns() {
-    let Some(rig) = Rig::build() else { return };
+    let rig = Rig::build();
     let broker = start(&rig.data(), &[]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);
@@ -87,7 +86,7 @@ fn a_disk_that_takes_no_writes_costs_no_acknowledged_record_and_service_returns(
 
 #[test]
 fn a_coordinator_whose_disk_fails_goes_by_the_log_when_it_is_back() {
-    let Some(rig) = Rig::build() else { return };
+    let rig = Rig::build();
     let broker = start(&rig.data(), &["offsets.topic.num.partitions=1"]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);
@@ -122,7 +121,7 @@ fn a_coordinator_whose_disk_fails_goes_by_the_log_when_it_is_back() {
 
 #[test]
 fn a_disk_that_cannot_read_says_so_and_is_read_again_later() {
-    let Some(rig) = Rig::build() else { return };
+    let rig = Rig::build();
     let broker = start(&rig.data(), &[]);
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);

@@ -1,7 +1,6 @@
 //! A real broker on a disk that hangs, that is slow, and that loses its power.
 //!
-//! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs. Where it
-//! cannot be built the tests say why and end; `FAULT_RIG=required` makes that a failure.
+//! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -30,7 +29,7 @@ fn patient(process: &Process) -> Client {
 
 #[test]
 fn a_disk_that_hangs_is_found_by_its_deadline_and_service_returns_with_it() {
-    let Some(rig) = Rig::with(Fault::Hang) else { return };
+    let rig = Rig::with(Fault::Hang);
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = patient(&process);
     assert_eq!(client.create_topic("t", 2, &[]), ErrorCode::None);
@@ -89,7 +88,7 @@ fn a_disk_that_hangs_is_found_by_its_deadline_and_service_returns_with_it() {
 
 #[test]
 fn a_stop_on_a_disk_that_hangs_ends_once_the_disk_answers_and_keeps_what_was_acknowledged() {
-    let Some(rig) = Rig::with(Fault::Hang) else { return };
+    let rig = Rig::with(Fault::Hang);
     let mut process = Process::start(&rig.data(), "0", &SETTINGS);
     let mut client = process.client();
     assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);
@@ -111,7 +110,7 @@ fn a_stop_on_a_disk_that_hangs_ends_once_the_disk_answers_and_keeps_what_was_ack
 
 #[test]
 fn a_slow_disk_is_served_and_not_called_broken() {
-    let Some(rig) = Rig::with(Fault::Slow(20)) else { return };
+    let rig = Rig::with(Fault::Slow(20));
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = process.client();
     assert_eq!(client.create_topic("t", 2, &[]), ErrorCode::None);
@@ -129,7 +128,7 @@ fn a_slow_disk_is_served_and_not_called_broken() {
 
 #[test]
 fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
-    let Some(mut rig) = Rig::with(Fault::PowerLoss) else { return };
+    let mut rig = Rig::with(Fault::PowerLoss);
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = process.client();
     assert_eq!(client.create_topic("t", 3, &[("segment.bytes", "1048576")]), ErrorCode::None);
@@ -166,7 +165,7 @@ fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
 /// producer on one core: anybody else's flush would empty the disk's cache for it, and hide one that is missing.
 #[test]
 fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took() {
-    let Some(mut rig) = Rig::with(Fault::PowerLoss) else { return };
+    let mut rig = Rig::with(Fault::PowerLoss);
     let settings = [&SETTINGS[..], &["log.retention.check.interval.ms=50"]].concat();
     let process = Process::start(&rig.data(), "0", &settings);
     let mut client = process.client();
@@ -207,7 +206,7 @@ fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took
 #[test]
 fn a_power_cut_loses_nothing_of_batches_that_went_to_their_segment_together() {
     const TOGETHER: i64 = 40;
-    let Some(mut rig) = Rig::with(Fault::PowerLoss) else { return };
+    let mut rig = Rig::with(Fault::PowerLoss);
     let process = Process::start(&rig.data(), "0", &SETTINGS);
     let mut client = process.client();
     assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);

@@ -134,7 +134,7 @@ fn serves(cage: &Cage, process: &mut Process, what: &str) {
 
 #[test]
 fn requests_and_answers_larger_than_the_memory_push_back_kill_nobody_and_lose_nothing() {
-    let Some(cage) = Cage::build("load") else { return };
+    let cage = Cage::build("load");
     let dir = directory();
     let data = dir.path().join("data");
     let process = cage.start(&data, &SMALL);

@@ -1,7 +1,6 @@
 //! 256 MiB: a broker in a memory cgroup of that size, whose clients ask for more than it has.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -20,18 +19,8 @@ pub(crate) struct Cage {
 }
 
 impl Cage {
-    /// Makes one; `None` where that cannot be done, after saying so.
-    pub(crate) fn build(name: &str) -> Option<Cage> {
-        match Cage::try_build(name) {
-            Ok(cage) => Some(cage),
-            Err(why) => {
-                let required = std::env::var("FAULT_CAGE").is_ok_and(|v| v == "required");
-                assert!(!required, "no memory cgroup: {why}");
-                // Past the test harness, which shows only what failed.
-                let _ = writeln!(std::io::stderr(), "SKIPPED, no memory cgroup: {why}");
-                None
-            }
-        }
+    pub(crate) fn build(name: &str) -> Cage {
+        Cage::try_build(name).expect("this test needs root and a writable memory cgroup")
     }
 
     fn try_build(name: &str) -> Result<Cage, String> {
@@ -108,7 +97,7 @@ impl Drop for Cage {
 
 #[test]
 fn sizes_follow_the_cgroup_and_not_the_machine() {
-    let Some(cage) = Cage::build("sizes") else { return };
+    let cage = Cage::build("sizes");
     let dir = directory();
     let data = dir.path().join("data");
     let process = cage.start(&data, &SMALL);

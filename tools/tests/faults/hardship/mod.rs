@@ -1,7 +1,6 @@
 //! A real broker in a bad place: it is stopped for seconds, has few descriptors, or little memory.
 //!
-//! What cannot be arranged where the tests run says so on standard error and ends; `FAULT_CAGE=required` makes
-//! that a failure.
+//! The memory tests need root and a writable memory cgroup.
 
 mod load;
 pub(crate) mod memory;
