@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use crate::load::Outcome;
 use crate::load::interval::Clock;
+use crate::load::recorder::Measured;
 use crate::report::quantile::value_ns;
 
 /// How far the measured percentile may be from what arithmetic demands.
@@ -44,12 +44,10 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of((percentile, q): (&'static str, f64), outcome: &Outcome, demanded: Duration) -> Row {
+    pub(super) fn of((percentile, q): (&'static str, f64), measured: &Measured, demanded: Duration) -> Row {
         let us = |ns: u64| ns as f64 / 1e3;
-        let whole =
-            |clock| outcome.measured.latency.of(clock).map_or(0.0, |samples| us(value_ns(samples, q)));
-        let intervals: Vec<f64> = outcome
-            .measured
+        let whole = |clock| measured.latency.of(clock).map_or(0.0, |samples| us(value_ns(samples, q)));
+        let intervals: Vec<f64> = measured
             .intervals
             .iter()
             .filter_map(|interval| interval.latency.of(Clock::Response))
@@ -75,9 +73,9 @@ impl Row {
 
 /// The largest response time outside the stop, microseconds: the noise of the machine. The interval
 /// that saw the end of the stop, and the next, which may have drained the rest, are left out.
-pub(super) fn elsewhere_max_us(outcome: &Outcome) -> f64 {
+pub(super) fn elsewhere_max_us(measured: &Measured) -> f64 {
     let largest = |samples: &Histogram<u64>| samples.max();
-    let intervals = outcome.measured.intervals.iter();
+    let intervals = measured.intervals.iter();
     let largest: Vec<u64> = intervals.map(|i| i.latency.of(Clock::Response).map_or(0, largest)).collect();
     let at = (0..largest.len()).max_by_key(|i| largest[*i]).unwrap_or(0);
     let rest = largest.iter().enumerate().filter(|(i, _)| *i != at && *i != at + 1);
@@ -87,6 +85,32 @@ pub(super) fn elsewhere_max_us(outcome: &Outcome) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::recorder::Recorder;
+
+    /// The p99 row of a minute with one record per millisecond, in which the broker stops for `stop_ms`. A stop of one second
+    /// is expected.
+    fn p99_after_a_stop_of(stop_ms: u64) -> Row {
+        const MS: u64 = 1_000_000;
+        let (second, stopped) = (Duration::from_secs(1), 20_000..20_000 + stop_ms);
+        let mut recorder = Recorder::new(0, 60_000 * MS, second);
+        for due in 0..60_000 {
+            let sent = if stopped.contains(&due) { stopped.end } else { due };
+            let acknowledged = sent * MS + MS / 10;
+            recorder.cut(acknowledged);
+            recorder.latency(Clock::Response, due * MS, due * MS, acknowledged);
+            recorder.latency(Clock::Service, due * MS, sent * MS, acknowledged);
+        }
+        Row::of(("p99", 0.99), &recorder.finish(60_000 * MS), demanded(0.99, 60 * second, second).unwrap())
+    }
+
+    #[test]
+    fn the_check_holds_for_the_expected_stop_and_fails_on_either_side_of_it() {
+        let row = p99_after_a_stop_of(1000);
+        assert!(row.holds(), "{row:?}");
+        assert!(row.averaged_us < 20_000.0 && row.actual_send_us < 101.0, "{row:?}");
+        assert!(!p99_after_a_stop_of(1012).holds());
+        assert!(!p99_after_a_stop_of(988).holds());
+    }
 
     #[test]
     fn a_second_in_a_minute_is_four_tenths_at_the_99th() {

@@ -107,7 +107,7 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     }
     let rows: Vec<Row> = PERCENTILES
         .into_iter()
-        .filter_map(|(name, q)| Some(Row::of((name, q), &outcome, demanded(q, window, stopped)?)))
+        .filter_map(|(name, q)| Some(Row::of((name, q), &outcome.measured, demanded(q, window, stopped)?)))
         .collect();
     let response = outcome.measured.latency.of(Clock::Response);
     let proof = Proof {
@@ -116,7 +116,7 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
         stop_s: stopped.as_secs_f64(),
         samples: response.map_or(0, Histogram::len),
         max_us: response.map_or(0, Histogram::max) as f64 / 1e3,
-        elsewhere_max_us: elsewhere_max_us(&outcome),
+        elsewhere_max_us: elsewhere_max_us(&outcome.measured),
         holds: rows.len() == PERCENTILES.len() && rows.iter().all(Row::holds),
         rows,
     };
