@@ -3,10 +3,15 @@
 //!
 //! In each, `kept` has two partitions of 200 records, 40 in each codec in turn, by idempotent producers; those of partition 0
 //! below offset 5 were deleted. `table` is compacted, with seven keys. The group `payments` stands at 77 and 12.
+//!
+//! The archives of 502ff03 hold three brokers, each with a replica of every partition. They add the topic `ledger`, with an
+//! aborted transaction between two committed ones, and the SCRAM user `alice`, who has a quota.
 
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use crate::harness::until;
 use crate::process::Process;
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -47,28 +52,65 @@ fn check(process: &Process, case: &str) {
     assert_eq!(group["groups"][0]["lag"], (200 - 77) + (200 - 12), "{case}: {group}");
 }
 
-#[test]
-fn what_earlier_versions_stored_opens_whole() {
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored");
-    let mut cases = 0;
-    for version in
-        std::fs::read_dir(&stored).expect("the directories").map(|entry| entry.expect("one").path())
-    {
-        for end in ["killed", "stopped"] {
-            let data = crate::harness::directory();
-            let archive = version.join(format!("{end}.tar.gz"));
-            let unpacked = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(data.path()).status();
-            assert!(unpacked.expect("tar runs").success(), "{}", archive.display());
-            let case = archive.display().to_string();
-            let process = Process::start(data.path(), "0", &SETTINGS);
-            check(&process, &case);
-            // What this version writes it reads again, too.
-            process.stop();
-            let process = Process::start(data.path(), "0", &SETTINGS);
-            check(&process, &case);
-            process.stop();
-            cases += 1;
-        }
+/// Calls `open` twice on each archive of a release, so that this version also reads what it wrote during the first call.
+fn open_archives(release: &str, open: impl Fn(&Path, &str)) {
+    for end in ["killed", "stopped"] {
+        let archive = format!("{}/tests/data/stored/{release}/{end}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let data = crate::harness::directory();
+        let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(data.path()).status();
+        assert!(unpacked.expect("tar runs").success(), "{archive}");
+        open(data.path(), &archive);
+        open(data.path(), &archive);
     }
-    assert!(cases >= 2, "no data directory was tried");
+}
+
+/// Starts the three brokers on new ports, concurrently because none is ready without a quorum.
+fn start_cluster(data: &Path) -> [Process; 3] {
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let addresses = listeners.map(|listener| listener.local_addr().expect("an address"));
+    let voters = [1, 2, 3].map(|id| format!("{id}@{}", addresses[id - 1])).join(",");
+    let start = &|id: usize| {
+        let own = [
+            format!("node.id={id}"),
+            format!("interbroker.listen={}", addresses[id - 1]),
+            format!("controller.quorum.voters={voters}"),
+        ];
+        let settings: Vec<&str> = own.iter().map(String::as_str).chain(SETTINGS).collect();
+        Process::start(&data.join(format!("broker-{id}")), "0", &settings)
+    };
+    std::thread::scope(|scope| {
+        [1, 2, 3].map(|id| scope.spawn(move || start(id))).map(|thread| thread.join().expect("it starts"))
+    })
+}
+
+fn is_healthy(broker: &Process) -> bool {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(["cluster", "status", "-b", &broker.addr.to_string()]);
+    command.output().expect("the binary runs").status.success()
+}
+
+#[test]
+fn a_broker_of_format_version_1_opens_whole() {
+    open_archives("3bdcc8b", |data, case| {
+        let process = Process::start(data, "0", &SETTINGS);
+        check(&process, case);
+        process.stop();
+    });
+}
+
+#[test]
+fn a_cluster_of_format_version_2_opens_whole() {
+    open_archives("502ff03", |data, case| {
+        let brokers = start_cluster(data);
+        until("every ISR is full", || brokers.iter().all(is_healthy));
+        let broker = &brokers[0];
+        check(broker, case);
+        let ledger =
+            |isolation| ringlog(broker, &["consume", "-t", "ledger", "-e", "--isolation-level", isolation]);
+        assert_eq!(ledger("uncommitted"), "first\naborted\nsecond\n", "{case}");
+        assert_eq!(ledger("committed"), "first\nsecond\n", "{case}");
+        assert!(ringlog(broker, &["user", "list"]).contains("alice"), "{case}");
+        assert!(ringlog(broker, &["quota", "list"]).contains("alice"), "{case}");
+        brokers.into_iter().for_each(Process::stop);
+    });
 }
