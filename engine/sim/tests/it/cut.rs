@@ -170,6 +170,37 @@ fn a_cut_does_without_an_index_that_cannot_be_read() {
     });
 }
 
+/// After truncation, a valid batch can span the high watermark that the fetch started with.
+#[test]
+fn a_fetch_overtaken_by_truncation_restarts_with_the_new_high_watermark() {
+    const READ_DELAY: Duration = Duration::from_secs(10);
+    let world = World::new(1);
+    world.run(async |w| {
+        let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+        produce(&w, &shard, key(0), &crate::storage::batch(0, 20_000)).await;
+        shard.close(w.now()).await.expect("closed");
+    });
+    world.kill();
+    world.run(async |w| {
+        let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+        w.faults(|f| f.reads_late = READ_DELAY);
+        let reader = shard.clone();
+        let fetch = w.start(async move { reader.read(key(0), Offset(0), 1, true).await });
+        w.sleep(READ_DELAY / 10).await;
+        w.faults(|f| f.reads_late = Duration::ZERO);
+
+        // The old high watermark is 1, and the first new batch holds offsets 0 to 2.
+        shard.cut(key(0), Offset(0), LeaderEpoch(1)).await.expect("truncated");
+        fill(&w, &shard, 0..20, 1).await;
+        assert_eq!(shard.checkpoint_both().await, Ok(true));
+        assert!(!fetch.is_ready(), "the fetch must still be waiting for the disk");
+
+        let fetched = fetch.join().await.expect("the new batch is readable");
+        assert_eq!((fetched.next, fetched.bounds.high_watermark), (Offset(RECORDS), Offset(20 * RECORDS)));
+        assert_eq!(shard.damages(), []);
+    });
+}
+
 #[test]
 fn who_stands_behind_a_cut_is_told() {
     let world = World::new(1);

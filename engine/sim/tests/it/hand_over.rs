@@ -5,6 +5,7 @@ use std::time::Duration;
 use engine::base::{CoreId, Offset, PartitionKey, ProducerEpoch, ProducerId};
 use engine::config::TopicSettings;
 use engine::metadata::{MetadataRecord, Partition};
+use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, Codec};
 use engine::shard::{AppendError, DamagedPart, FetchError, Handed, Held, Shard};
 use sim::faults::{CutAt, Side};
@@ -13,7 +14,7 @@ use sim::{Harm, SimDisk, SimNode, World, recover};
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_fetch};
 
 use crate::node::{create, fetch_from, read_all, send, start};
-use crate::storage::{journals, key, on_core, produce};
+use crate::storage::{append, journals, key, on_core, produce};
 
 const POOL: usize = 8 << 20;
 const CORES: u16 = 2;
@@ -36,9 +37,13 @@ fn batch(number: i64) -> Vec<u8> {
 
 /// So many cores over what the disk holds; the one partition is on `owner`.
 async fn open(world: &World, cores: u16, owner: u16) -> Vec<Shard<SimDisk>> {
-    let (disk, hosted) = (world.disk(POOL), [on_core(owner, key(0), &settings())]);
+    open_hosting(world, cores, &[on_core(owner, key(0), &settings())]).await
+}
+
+async fn open_hosting(world: &World, cores: u16, hosted: &[HostedPartition]) -> Vec<Shard<SimDisk>> {
+    let disk = world.disk(POOL);
     let mut shards = Vec::new();
-    for shard in recover(&disk, &hosted, cores, world.now()).await.expect("recovery").cores {
+    for shard in recover(&disk, hosted, cores, world.now()).await.expect("recovery").cores {
         let shard = shard.open(journals(1 << 20), world.now()).await.expect("open");
         world.run_shard(&shard);
         world.run_clock(&shard, Duration::from_millis(20));
@@ -133,6 +138,37 @@ fn a_partition_that_stays_after_all_keeps_what_it_takes_then() {
             check(&w, &shards[0], 60).await;
         });
     }
+}
+
+/// Each journal frame repeats the log ends of the previous frame. After an abandoned move, a frame of the target core can
+/// therefore name a partition that the core's checkpoint has dropped. Recovery must not treat that as lost data.
+#[test]
+fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
+    let hosted = || [on_core(0, key(0), &settings()), on_core(1, key(1), &settings())];
+    let world = World::new(1);
+    world.run(async move |w| {
+        let shards = open_hosting(&w, CORES, &hosted()).await;
+        fill(&w, &shards[0], 0..5).await;
+        // The crash comes before the source core resumes the partition under a newer generation.
+        let (_source, target) = take_over(&shards[0], &shards[1], 1).await;
+        // This frame is sealed while the target has the partition, and becomes durable after the checkpoint.
+        w.faults(|f| f.flushes_late = Duration::from_secs(10));
+        let ticket = append(&w, &shards[1], key(1), &batch(0)).await;
+        w.sleep(Duration::from_millis(100)).await;
+        w.faults(|f| f.flushes_late = Duration::ZERO);
+        shards[1].disown(target);
+        assert_eq!(shards[1].checkpoint_both().await, Ok(true));
+        assert!(shards[1].durable() < ticket, "the checkpoint must not cover the frame");
+        shards[1].until_durable(ticket).await.expect("online");
+    });
+    world.crash();
+    world.run(async move |w| {
+        // A changed core count makes recovery replay all journals together.
+        let shards = open_hosting(&w, CORES + 1, &hosted()).await;
+        assert_eq!(shards[0].damages(), []);
+        fill(&w, &shards[0], 5..8).await;
+        check(&w, &shards[0], 8).await;
+    });
 }
 
 /// A start found it with its old core. The state that the new one had in its journal must not come back when a checkpoint

@@ -47,3 +47,4 @@ mod storage;
 mod transactions;
 mod universe;
 mod unreadable;
+mod void_frames;

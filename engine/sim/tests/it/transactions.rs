@@ -7,7 +7,7 @@ use engine::config::TopicSettings;
 use engine::io::{Disk, FileName};
 use engine::log::producers::{OPEN_MAX, ProducerError};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{AppendError, Isolation, Marker, Place, Shard};
+use engine::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, Place, Shard};
 use sim::run::Planned;
 use sim::run::search::try_plan;
 use sim::run::transactions::Plan;
@@ -290,7 +290,45 @@ fn a_rough_disk_may_refuse_readers_and_never_shows_them_what_was_aborted() {
     assert!(refused > 30, "only {refused} reads were refused");
 }
 
+/// Deleting a segment also deletes its index of aborted transactions. A fetch that already holds the records must fail,
+/// because an incomplete list would make them look committed.
 #[test]
-fn what_is_deleted_while_it_is_read_is_not_shown_as_if_it_was_committed() {
-    try_plan(&Plan::of(5219)).unwrap_or_else(|failure| panic!("{failure}"));
+fn deletion_during_a_fetch_does_not_expose_aborted_records() {
+    const READ_DELAY: Duration = Duration::from_secs(4);
+    let delete_during_read = |disk_read: u32| {
+        let world = World::new(1);
+        world.run(async |w| {
+            let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+            // The abort marker for offset 0 is several segments later, so the fetch needs several indexes.
+            send(&w, &shard, 2, 0).await;
+            for sequence in 0..60 {
+                send(&w, &shard, 1, sequence).await;
+                end(&w, &shard, 1, false).await;
+                if sequence == 30 {
+                    end(&w, &shard, 2, false).await;
+                }
+            }
+            shard.close(w.now()).await.expect("closed");
+        });
+        world.kill();
+        world.run(async move |w| {
+            let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
+            w.faults(|f| f.reads_late = READ_DELAY);
+            let reader = shard.clone();
+            let fetch = w.start(async move { reader.read_committed(key(0), Offset(0), 1, true).await });
+            w.sleep(READ_DELAY * disk_read + READ_DELAY / 2).await;
+            w.faults(|f| f.reads_late = Duration::ZERO);
+            let request = DeleteRecords { key: key(0), before: None };
+            shard.delete_records(&[request]).await.remove(0).expect("deleted");
+            shard.housekeep(w.now()).await;
+            fetch.join().await.map(|fetched| fetched.aborted.iter().map(|txn| txn.first).collect::<Vec<_>>())
+        })
+    };
+    // Delete during each disk read of the fetch in turn, until the fetch finishes first.
+    let (disk_reads, result) = (0..20)
+        .map(|disk_read| (disk_read, delete_during_read(disk_read)))
+        .find(|(_, result)| !matches!(result, Err(FetchError::OutOfRange(_))))
+        .expect("the fetch finishes");
+    assert_eq!(result, Ok(vec![Offset(0)]), "deletion after {disk_reads} disk reads");
+    assert!(disk_reads >= 3, "the fetch must read the records and at least two indexes from disk");
 }
