@@ -74,7 +74,7 @@ impl Ask {
             Ask::ConsumerHeartbeat(ask) => {
                 let name = |name: &String| size_of::<String>() + name.len();
                 let owned = ask.owned.as_ref().map_or(0, BTreeSet::len);
-                let texts = [&ask.instance, &ask.rack, &ask.regex, &ask.assignor];
+                let texts = [&ask.instance, &ask.rack, &ask.regex, &ask.principal, &ask.assignor];
                 ask.group.len()
                     + ask.member.len()
                     + ask.client_id.len()
@@ -194,6 +194,8 @@ pub struct ConsumerHeartbeatAsk {
     pub names: Option<BTreeSet<String>>,
     /// Pattern of topics that it wants; an empty one ends the subscription by pattern.
     pub regex: Option<String>,
+    /// The authenticated principal; `None` if ACLs are off.
+    pub principal: Option<String>,
     /// The assignor that it wants.
     pub assignor: Option<String>,
     /// Partitions that it owns.

@@ -1,6 +1,7 @@
 //! All groups of one partition of `__consumer_offsets`.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use wire::DecodeError;
@@ -19,6 +20,7 @@ use super::{consumer, join, stored};
 use crate::base::{AppendId, Bug, Instant, Now, ProducerId, Token, WallMs, planted};
 use crate::config::{GroupSettings, own_group};
 use crate::metadata::Image;
+use crate::security::Authorizer;
 
 /// What a replayed record was.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +46,8 @@ pub struct Coordinator {
     pub(super) waiting_bytes: usize,
     /// The topics that there are.
     pub(super) image: Image,
+    /// The ACLs of `image`; `None` if ACLs are off.
+    pub(super) authorizer: Option<Rc<Authorizer>>,
     /// The topics of patterns.
     pub(super) patterns: consumer::Patterns,
 }
@@ -74,6 +78,7 @@ impl Coordinator {
             member_bytes: 0,
             waiting_bytes: 0,
             image: Image::default(),
+            authorizer: None,
             patterns: consumer::Patterns::default(),
         }
     }
@@ -91,6 +96,12 @@ impl Coordinator {
             consumer.overrides = overrides;
         }
         self.image = image;
+    }
+
+    /// Sets the ACLs that limit regex subscriptions. Call it together with [`Coordinator::follow`], because groups re-evaluate
+    /// their subscriptions only when the image changes.
+    pub fn set_authorizer(&mut self, authorizer: Option<Rc<Authorizer>>) {
+        self.authorizer = authorizer;
     }
 
     // What there is.

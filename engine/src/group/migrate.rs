@@ -69,6 +69,7 @@ fn modern(member: &Member, subscription: &Subscription<'_>) -> Modern {
         client_host: member.client_host.clone(),
         names: subscription.topics.iter().map(|t| (*t).to_owned()).collect(),
         regex: None,
+        principal: None,
         rebalance: member.rebalance,
         assignor: None,
         classic: Some(ClassicFace { session: member.session, protocols: member.protocols.clone() }),

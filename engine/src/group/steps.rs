@@ -150,6 +150,7 @@ impl Coordinator {
     pub(super) fn place(&self, steady: Instant, wall: WallMs) -> Place<'_> {
         Place {
             image: &self.image,
+            authorizer: self.authorizer.as_deref(),
             patterns: &self.patterns,
             settings: &self.settings,
             now: steady,

@@ -19,6 +19,7 @@ const EVERYBODY: &str = "User:*";
 pub struct Authorizer {
     super_users: BTreeSet<String>,
     is_open: bool,
+    has_host_rules: bool,
     resources: BTreeMap<ResourceType, Entries>,
 }
 
@@ -73,7 +74,9 @@ impl Authorizer {
         is_open: bool,
     ) -> Authorizer {
         let mut resources: BTreeMap<ResourceType, Entries> = BTreeMap::new();
+        let mut has_host_rules = false;
         for acl in acls {
+            has_host_rules |= acl.host != WILDCARD;
             let of = resources.entry(acl.resource_type).or_default();
             let named = match acl.pattern {
                 PatternType::Literal => &mut of.literal,
@@ -86,7 +89,13 @@ impl Authorizer {
                 is_allowed: acl.is_allowed,
             });
         }
-        Authorizer { super_users, is_open, resources }
+        Authorizer { super_users, is_open, has_host_rules, resources }
+    }
+
+    /// Whether any decision depends on the client's address.
+    #[must_use]
+    pub fn has_host_rules(&self) -> bool {
+        self.has_host_rules
     }
 
     /// Whether he may do that to the resource of this name.

@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use crate::harness::{Broker, Client, PATIENCE};
+use engine::metadata::{Operation, ResourceType};
 use uuid::Uuid;
 use wire::{
     ErrorCode, Message, Reader, consumer_group_describe as describe, consumer_group_heartbeat as heartbeat,
-    describe_groups, find_coordinator, list_groups, offset_commit, offset_fetch,
+    create_acls, describe_groups, find_coordinator, list_groups, offset_commit, offset_fetch,
 };
 
 const GROUP: &str = "shop";
@@ -25,7 +26,11 @@ fn joins<'a>(member: &'a str, topic: &'a str) -> heartbeat::Request<'a> {
 
 /// A broker with a topic of four partitions, and a client that has found the group's coordinator.
 fn started() -> (Broker, Client) {
-    let broker = Broker::start_on("0,1", &[]);
+    started_with(&[])
+}
+
+fn started_with(settings: &[&str]) -> (Broker, Client) {
+    let broker = Broker::start_on("0,1", settings);
     let mut client = broker.client();
     assert_eq!(client.create_topic("orders", 4, &[]), ErrorCode::None);
     let request = find_coordinator::Request { coordinator_keys: vec![GROUP], ..Default::default() };
@@ -183,4 +188,43 @@ fn a_topic_that_is_created_later_reaches_the_group() {
         assert!(began.elapsed() < PATIENCE, "the group never looked again");
         std::thread::sleep(Duration::from_millis(50));
     }
+}
+
+#[test]
+fn a_regex_subscription_reveals_no_topic_that_the_client_may_not_describe() {
+    let (_broker, mut client) = started_with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    // An ACL for another user closes the topic to this client.
+    let hide = |client: &mut Client, topic| {
+        let creation = create_acls::Creation {
+            resource_type: ResourceType::Topic as i8,
+            resource_name: topic,
+            principal: "User:other",
+            host: "*",
+            operation: Operation::Read as i8,
+            permission_type: 3,
+            ..Default::default()
+        };
+        client.call(3, &create_acls::Request { creations: vec![creation] });
+        assert_eq!(client.metadata_of(topic).0, ErrorCode::TopicAuthorizationFailed);
+    };
+    let described = |client: &mut Client| {
+        let body = client.call(1, &describe::Request { group_ids: vec![GROUP], ..Default::default() });
+        let group = describe::Response::decode(1, &mut Reader::new(&body)).unwrap().groups.remove(0);
+        let topics = group.members.iter().flat_map(|member| &member.target_assignment.topic_partitions);
+        (group.error_code, topics.map(|topic| topic.topic_name.to_string()).collect::<Vec<_>>())
+    };
+    assert_eq!(client.create_topic("payroll", 1, &[]), ErrorCode::None);
+    hide(&mut client, "payroll");
+    let request = heartbeat::Request {
+        subscribed_topic_names: None,
+        subscribed_topic_regex: Some("[a-z]+"),
+        ..joins("one", "")
+    };
+    assert_eq!(beat(&mut client, 1, &request).assignment.unwrap().topic_partitions.len(), 1);
+    assert_eq!(described(&mut client), (ErrorCode::None, vec!["orders".to_owned()]));
+    hide(&mut client, "orders");
+    assert_eq!(described(&mut client), (ErrorCode::TopicAuthorizationFailed, Vec::new()));
 }

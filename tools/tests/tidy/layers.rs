@@ -82,7 +82,7 @@ const ENGINE: &[Row] = &[
     row("log", &["base", "io", "record", "config", "metadata"]),
     row("journal", &["base", "io", "record", "config", "metadata"]),
     row("fetch", &["base", "io", "record", "config", "metadata"]),
-    row("group", &["base", "io", "record", "config", "metadata"]),
+    row("group", &["base", "io", "record", "config", "metadata", "security"]),
     row("controller", &["base", "io", "record", "config", "metadata"]),
     row("peer", &["base", "io", "record", "config", "metadata"]),
     row("quorum", &["base", "io", "record", "config", "metadata"]),

@@ -51,6 +51,7 @@ impl ConsumerGroup {
             client_host: ask.client_host.clone(),
             names: subscription.topics.iter().map(|t| (*t).to_owned()).collect(),
             regex: None,
+            principal: None,
             rebalance: ask.rebalance,
             assignor: None,
             classic: Some(ClassicFace { session: ask.session, protocols: ask.protocols.clone() }),

@@ -10,7 +10,7 @@ use super::member::{Holding, Matched, Member, Parts};
 use super::patterns::{self, Looked, Patterns};
 use super::reconcile::{Said, Target, next};
 use super::state::ConsumerGroup;
-use super::topics::{Subscriptions, racks_of};
+use super::topics::{Subscriptions, acl_identity, racks_of};
 use crate::base::{Instant, PartitionKey, TopicId, WallMs};
 use crate::config::{Assignor, GroupSettings};
 use crate::group::GroupError;
@@ -18,10 +18,12 @@ use crate::group::answer::{Answer, Refusal};
 use crate::group::classic::Group;
 use crate::group::settings::{METADATA_REFRESH, REGEXES_PER_GROUP_MAX};
 use crate::metadata::{Image, Position};
+use crate::security::Authorizer;
 
 /// What a group works with beside itself.
 pub(crate) struct Place<'a> {
     pub(crate) image: &'a Image,
+    pub(crate) authorizer: Option<&'a Authorizer>,
     pub(crate) patterns: &'a Patterns,
     pub(crate) settings: &'a GroupSettings,
     pub(crate) now: Instant,
@@ -85,6 +87,7 @@ impl Draft<'_> {
         let before = self.was.or(self.replaces);
         let resubscribed = before.is_none_or(|b| {
             (&b.names, &b.regex, &b.rack) != (&self.member.names, &self.member.regex, &self.member.rack)
+                || acl_identity(b, place.authorizer) != acl_identity(&self.member, place.authorizer)
         });
         let stale = group.looks_again(place);
         let mut regexes = Cow::Borrowed(&group.regexes);
@@ -92,7 +95,7 @@ impl Draft<'_> {
 
         let mut epoch = group.epoch;
         if resubscribed || stale || looked.found {
-            let mut subscriptions = Subscriptions::new(place.image, &regexes);
+            let mut subscriptions = Subscriptions::new(place.image, place.authorizer, &regexes);
             self.members().for_each(|m| drop(subscriptions.of(m)));
             let hash = subscriptions.hash();
             if resubscribed || hash != group.hash {
@@ -203,7 +206,7 @@ impl Draft<'_> {
     fn assign(&self, regexes: &BTreeMap<String, Matched>, own: &Parts) -> (Vec<Change>, Parts) {
         let (group, image) = (self.group, self.place.image);
         let nothing = Parts::new();
-        let mut subscriptions = Subscriptions::new(image, regexes);
+        let mut subscriptions = Subscriptions::new(image, self.place.authorizer, regexes);
         let members: Vec<(&Member, Rc<[TopicId]>)> =
             self.members().map(|m| (m, subscriptions.of(m))).collect();
         let is_self = |m: &Member| m.id == self.member.id;
@@ -265,7 +268,7 @@ impl ConsumerGroup {
                 step.changes.push(Change::RegexGone(pattern.clone()));
             }
         }
-        let mut subscriptions = Subscriptions::new(place.image, &self.regexes);
+        let mut subscriptions = Subscriptions::new(place.image, place.authorizer, &self.regexes);
         left().for_each(|m| drop(subscriptions.of(m)));
         step.changes.push(Change::Epoch { epoch: self.epoch.saturating_add(1), hash: subscriptions.hash() });
         step

@@ -282,6 +282,7 @@ fn update(member: &mut Member, ask: &ConsumerHeartbeatAsk) {
     }
     // An empty pattern ends the subscription by pattern.
     member.regex = member.regex.take().filter(|r| !r.is_empty());
+    member.principal = member.regex.as_ref().and(ask.principal.as_ref()).cloned();
     if let Some(rebalance) = ask.rebalance {
         member.rebalance = rebalance;
     }

@@ -19,6 +19,8 @@ pub(crate) struct Member {
     pub(crate) client_host: String,
     pub(crate) names: BTreeSet<String>,
     pub(crate) regex: Option<String>,
+    /// The principal whose ACLs limit the topics of `regex`; `None` without a regex or without ACLs.
+    pub(crate) principal: Option<String>,
     /// How long it may take to give partitions up.
     pub(crate) rebalance: Duration,
     /// The assignor that it wants.

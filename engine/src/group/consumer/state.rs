@@ -234,6 +234,7 @@ pub(super) fn bytes_of_member(member: &Member) -> usize {
         + text(&member.instance)
         + text(&member.rack)
         + text(&member.regex)
+        + text(&member.principal)
         + text(&member.assignor)
         + member.names.iter().map(|n| n.len() + size_of::<String>()).sum::<usize>()
         + protocols.map(|p| p.name.len() + p.metadata.len()).sum::<usize>()

@@ -61,6 +61,7 @@ impl Machine for Coordinator {
 
     fn follow(&mut self, catalog: &Catalog) {
         Coordinator::follow(self, catalog.image().clone());
+        self.set_authorizer(catalog.authorizer().cloned());
     }
 
     fn ask(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) {

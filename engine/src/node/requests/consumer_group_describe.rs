@@ -53,15 +53,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         let mut group = match describe(call.core, name).await {
             Ok(Some(described)) => {
                 told.bytes += described.bytes();
-                let names = described.members.iter().flat_map(|member| &member.names);
-                let hidden = names.map(|name| permit.topic(Operation::Describe, name)).find_map(Result::err);
+                let group = of(described, &call.core.catalog());
+                let hidden = group
+                    .members
+                    .iter()
+                    .flat_map(topic_names)
+                    .find_map(|name| permit.topic(Operation::Describe, name).err());
                 match hidden {
                     Some(code) => {
                         let text =
                             "The described group uses topics that the client is not authorized to describe.";
                         refused(code, Some(Cow::Borrowed(text)))
                     }
-                    None => of(described, &call.core.catalog()),
+                    None => group,
                 }
             }
             Ok(None) => {
@@ -78,6 +82,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     call.answer(&Response { groups, ..Response::default() });
     Ok(())
+}
+
+/// Every topic name that a member's description reveals.
+fn topic_names<'a>(member: &'a Member<'static>) -> impl Iterator<Item = &'a str> {
+    let assigned =
+        member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions);
+    member.subscribed_topic_names.iter().chain(assigned.map(|topic| &topic.topic_name)).map(|name| &**name)
 }
 
 async fn describe<R: Runtime>(

@@ -12,7 +12,7 @@ use super::group;
 use crate::base::{PartitionKey, TopicId};
 use crate::group::{Answer, Ask, ConsumerHeartbeatAsk};
 use crate::io::Runtime;
-use crate::metadata::{Operation, ResourceType};
+use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -44,6 +44,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         rebalance: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
         names: request.subscribed_topic_names.as_ref().map(|list| list.iter().map(|n| (*n).into()).collect()),
         regex: request.subscribed_topic_regex.map(str::to_owned),
+        principal: (!permit.is_free()).then(|| call.session.who.principal.to_string()),
         assignor: request.server_assignor.map(str::to_owned),
         owned: request.topic_partitions.as_deref().map(partitions),
         client_id: call.header.client_id.take().unwrap_or_default().into_owned(),
@@ -57,20 +58,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             return Ok(());
         }
     };
-    // A pattern also fits topics that the member may not see. It would wait for their names for ever.
-    let catalog = call.core.catalog();
-    let is_seen = |of: &TopicPartitions| {
-        let entry = catalog.topic_by_id(TopicId(of.topic_id));
-        entry.is_none_or(|entry| permit.sees(Operation::Describe, ResourceType::Topic, &entry.topic.name))
-    };
     let response = match answer {
         Ok(answer) => Response {
             member_id: Some(Cow::Owned(answer.member)),
             member_epoch: answer.epoch,
             heartbeat_interval_ms: i32::try_from(answer.interval.as_millis()).unwrap_or(i32::MAX),
-            assignment: answer.assignment.map(|parts| Assignment {
-                topic_partitions: by_topic(&parts, topic_partitions).into_iter().filter(is_seen).collect(),
-            }),
+            assignment: answer
+                .assignment
+                .map(|parts| Assignment { topic_partitions: by_topic(&parts, topic_partitions) }),
             ..Response::default()
         },
         Err(refusal) => Response {

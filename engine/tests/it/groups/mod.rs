@@ -12,6 +12,7 @@ mod migration;
 mod own_settings;
 mod past;
 mod racks;
+mod regex_acls;
 mod timed;
 mod transactions;
 mod world;

@@ -54,6 +54,8 @@ message! {
     tags {
         /// Set if it speaks the classic protocol.
         0, 0.. => classic: Option<ClassicValue<'a>>;
+        /// The principal that its regular expression is authorized for. A Ringlog extension, numbered far above Kafka's tags.
+        1000, 0.. => principal: Option<&'a str>;
     }
 }
 
