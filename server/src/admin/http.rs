@@ -1,6 +1,7 @@
-//! As much of HTTP as a small page needs: the first line of a request, whatever pieces it comes in.
+//! As much of HTTP as a small page needs: the first line and the origin of a request, whatever pieces it comes in.
 
 use std::io::{self, Read, Write};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// Bytes of a request that are looked at; browsers send a few hundred.
@@ -13,6 +14,8 @@ pub(super) struct Asked {
     pub(super) method: String,
     /// The path, without what stands behind a `?`, and without a `/` at its end.
     pub(super) path: String,
+    /// Whether a browser sent the request on behalf of another site.
+    pub(super) has_foreign_origin: bool,
 }
 
 /// Reads a request to the end of its header.
@@ -48,10 +51,26 @@ pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<Ask
             };
             let path = target.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
             let path = if path.is_empty() { "/" } else { path };
-            Ok(Asked { method: method.to_owned(), path: path.to_owned() })
+            let has_foreign_origin = has_foreign_origin(&String::from_utf8_lossy(&request));
+            Ok(Asked { method: method.to_owned(), path: path.to_owned(), has_foreign_origin })
         }
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
+}
+
+/// Browsers send `Origin` with every POST. It is not enough that it equals `Host`, because any site can point its own name at
+/// this port (DNS rebinding). The admin pages have no forms or scripts, so browsing them sends no `Origin` under any name.
+fn has_foreign_origin(request: &str) -> bool {
+    let header = |wanted: &str| {
+        let lines = request.lines().skip(1).take_while(|line| !line.is_empty());
+        let mut headers = lines.filter_map(|line| line.split_once(':'));
+        headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.trim())
+    };
+    let Some(origin) = header("Origin") else { return false };
+    let Ok(origin) = origin.parse::<ureq::http::Uri>() else { return true };
+    let host = origin.host().unwrap_or_default().trim_matches(['[', ']']);
+    let can_be_rebound = host != "localhost" && host.parse::<IpAddr>().is_err();
+    can_be_rebound || origin.authority().map(|authority| authority.as_str()) != header("Host")
 }
 
 /// A connection that is not read from after a deadline: one read of TLS is as many of its socket as the client likes.

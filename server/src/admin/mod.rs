@@ -111,6 +111,9 @@ fn answer(client: &mut (impl Read + Write), board: &Board) -> std::io::Result<()
 fn page(asked: &http::Asked, board: &Board) -> std::io::Result<Page> {
     let fine = |body: String| Ok(("200 OK", TEXT, body));
     match asked.path.as_str() {
+        _ if asked.has_foreign_origin => {
+            Ok(("403 Forbidden", TEXT, "cross-origin requests are not allowed\n".to_owned()))
+        }
         "/" => Ok(("200 OK", "text/html; charset=utf-8", home(board))),
         "/clock/accept" if asked.method != "POST" => {
             Ok(("405 Method Not Allowed", TEXT, "accepting the clock takes a POST\n".to_owned()))

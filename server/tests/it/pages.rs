@@ -30,6 +30,22 @@ fn a_request_with_a_query_or_in_pieces_is_answered() {
 }
 
 #[test]
+fn a_browser_request_from_another_site_is_refused() {
+    let broker = broker();
+    for (headers, status) in [
+        ("Host: 127.0.0.1:1\r\nOrigin: https://site.example", "403"),
+        ("Host: 127.0.0.1:1\r\norigin: null", "403"),
+        ("Host: 127.0.0.1:1\r\nOrigin: http://127.0.0.1:2", "403"),
+        ("Host: rebound.example:1\r\nOrigin: http://rebound.example:1", "403"),
+        ("Host: [::1]:1\r\nOrigin: http://[::1]:1", "200"),
+        ("Host: broker.example:1", "200"),
+    ] {
+        let response = ask(&broker, &[&format!("POST /clock/accept HTTP/1.1\r\n{headers}\r\n\r\n")]);
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{headers}: {response}");
+    }
+}
+
+#[test]
 fn the_page_for_people_shows_topics_and_that_all_is_well() {
     let page = ask(&broker(), &["GET / HTTP/1.1\r\n\r\n"]);
     assert!(page.contains("Content-Type: text/html") && page.contains("Everything is in order"), "{page}");
