@@ -26,12 +26,27 @@ impl LoginModule {
         LoginModule::take(&mut Tokens(text))
     }
 
-    /// The text of the entry with this class, without its package, in a section of a JAAS file: `SECTION { ENTRY … };`.
+    /// Finds the first of several entries that has this class, given without its package.
     ///
     /// # Errors
-    /// What is wrong with the file, in words.
-    pub fn in_file<'a>(file: &'a str, section: &str, class: &str) -> Result<Option<&'a str>, &'static str> {
-        let mut tokens = Tokens(file);
+    /// A syntax error in that entry or an earlier one.
+    pub fn find(text: &str, class: &str) -> Result<Option<LoginModule>, &'static str> {
+        let mut tokens = Tokens(text);
+        while Tokens(tokens.0).next()?.is_some() {
+            let module = LoginModule::take(&mut tokens)?;
+            if module.class == class {
+                return Ok(Some(module));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The names and entries of the sections of a JAAS file: `SECTION { ENTRY … };`.
+    ///
+    /// # Errors
+    /// A syntax error.
+    pub fn sections(file: &str) -> Result<Vec<(String, Vec<LoginModule>)>, &'static str> {
+        let (mut tokens, mut sections) = (Tokens(file), Vec::new());
         while let Some(name) = tokens.next()? {
             if name == ";" {
                 continue;
@@ -39,15 +54,23 @@ impl LoginModule {
             if tokens.next()?.as_deref() != Some("{") {
                 return Err("behind the name of a section stands no `{`");
             }
+            let mut modules = Vec::new();
             while Tokens(tokens.0).next()?.as_deref() != Some("}") {
-                let from = tokens.0;
-                if LoginModule::take(&mut tokens)?.class == class && name == section {
-                    return Ok(Some(&from[..from.len() - tokens.0.len()]));
-                }
+                modules.push(LoginModule::take(&mut tokens)?);
             }
             tokens.next()?;
+            sections.push((name, modules));
         }
-        Ok(None)
+        Ok(sections)
+    }
+
+    /// The entry as a value of `sasl.jaas.config`, including its passwords.
+    #[must_use]
+    pub fn to_setting(&self) -> String {
+        let quoted = |text: &str| format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\""));
+        let options: Vec<_> =
+            self.options.iter().map(|(name, value)| format!("{}={}", quoted(name), quoted(value))).collect();
+        format!("{} required {};", quoted(&self.class), options.join(" "))
     }
 
     fn take(tokens: &mut Tokens<'_>) -> Result<LoginModule, &'static str> {

@@ -8,9 +8,13 @@
 //! | `tls` | what a connection is encrypted with, and whom it trusts |
 //! | `handshake` | how both ends agree on keys |
 //! | `records` | what they send under those |
+//! | `certificate` | a certificate's validity period and permitted uses |
+//! | `own_certificate` | whether peers would accept a broker's certificate |
 //! | `trust` | certificates that are trusted by themselves, and names that need not fit |
 //! | `version_one` | certificates without extensions, which webpki does not read |
 //! | `subject` | the name in a certificate, and the principal that it stands for |
+//! | `java_regex` | regular expressions in Java's syntax |
+//! | `config_provider` | placeholders for secrets in settings |
 //! | `jaas` | logins as Kafka's settings have them |
 //! | `scram` | proof of a password that is never sent (RFC 5802) |
 //! | `token` | signed tokens (RFC 7515), and the keys that sign them |
@@ -22,11 +26,15 @@
 //! Invariants: no secret is shown by `Debug` or an error; what is compared with a secret is compared in constant time.
 
 pub mod authority;
+mod certificate;
+pub mod config_provider;
 pub mod delegation;
 pub mod handshake;
 pub mod jaas;
+pub mod java_regex;
 mod jks;
 pub mod keys;
+pub mod own_certificate;
 pub mod records;
 pub mod sasl;
 pub mod scram;

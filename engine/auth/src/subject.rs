@@ -5,11 +5,11 @@
 
 use std::fmt::Write;
 
-use regex::Regex;
 use rustls::pki_types::CertificateDer;
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::der::{Any, Decode, Encode, Tag, Tagged};
 
+use crate::java_regex::JavaRegex;
 use crate::keys::KeyError;
 
 /// The short names that RFC 2253 has. All others are written as numbers.
@@ -106,7 +106,7 @@ enum Rule {
     /// The whole name.
     Default,
     /// What a pattern makes of it.
-    Rewrite { pattern: Regex, replacement: String, case: Case },
+    Rewrite { pattern: JavaRegex, replacement: String, case: Case },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -143,8 +143,7 @@ impl MappingRules {
                     Some(b'U') => (Case::Upper, &after[1..]),
                     _ => (Case::Kept, after),
                 };
-                let pattern = Regex::new(&format!("^(?:{pattern})$"))
-                    .map_err(|e| format!("the pattern {pattern:?}: {e}"))?;
+                let pattern = JavaRegex::new(pattern)?;
                 rules.push(Rule::Rewrite { pattern, replacement: braced(replacement), case });
                 after
             } else {
@@ -163,18 +162,18 @@ impl MappingRules {
     /// Who that name is; `None` where no rule fits it.
     #[must_use]
     pub fn apply(&self, name: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(name.to_owned()),
-            Rule::Rewrite { pattern, replacement, case } => {
-                let found =
-                    pattern.is_match(name).then(|| pattern.replace(name, replacement).into_owned())?;
-                Some(match case {
+        for rule in &self.0 {
+            let Rule::Rewrite { pattern, replacement, case } = rule else { return Some(name.to_owned()) };
+            // An undecided rule rejects the client, because a later rule could give it another principal.
+            if let Some(found) = pattern.rewrite(name, replacement).ok()? {
+                return Some(match case {
                     Case::Kept => found,
                     Case::Lower => found.to_lowercase(),
                     Case::Upper => found.to_uppercase(),
-                })
+                });
             }
-        })
+        }
+        None
     }
 }
 
@@ -199,6 +198,7 @@ fn braced(replacement: &str) -> String {
                 let digit = chars.next().expect("it was just seen");
                 let _ = write!(out, "${{{digit}}}");
             }
+            '\\' if chars.next_if_eq(&'$').is_some() => out.push_str("$$"),
             '\\' => out.extend(chars.next()),
             c => out.push(c),
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName};
 use rustls::server::{
     ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier,
 };
@@ -13,6 +13,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use x509_cert::der::{Decode, Encode};
 
+use crate::certificate::is_ca;
 use crate::keys::Identity;
 use crate::trust::{Brokers, Clients, Known};
 use crate::version_one::Issuers;
@@ -95,10 +96,42 @@ pub struct ServerSide {
     pub ciphers: Ciphers,
 }
 
-fn authorities(trusted: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
+/// The CAs of a trust store; `None` if it holds only other certificates.
+fn authorities(trusted: &[CertificateDer<'static>]) -> Result<Option<Arc<RootCertStore>>, TlsError> {
+    if trusted.is_empty() {
+        return Err(TlsError::Trust("the trust store is empty".to_owned()));
+    }
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    Arc::new(roots)
+    roots.add_parsable_certificates(trusted.iter().filter(|der| is_ca(der)).cloned());
+    Ok((!roots.is_empty()).then(|| Arc::new(roots)))
+}
+
+/// Whether a trust store entry is safe as a trust anchor for connections to `host`, in a library that treats every entry as a CA.
+/// The host's own certificate qualifies, because its key can already act as that host.
+#[must_use]
+pub fn is_anchor_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let parsed = ParsedCertificate::try_from(certificate).ok().zip(ServerName::try_from(host).ok());
+    is_ca(certificate)
+        || parsed.is_some_and(|(parsed, host)| rustls::client::verify_server_name(&parsed, &host).is_ok())
+}
+
+pub(crate) fn server_verifier(
+    trusted: &[CertificateDer<'static>],
+    revoked: &[CertificateRevocationListDer<'static>],
+    provider: &Arc<CryptoProvider>,
+) -> Result<Brokers, TlsError> {
+    let by_authority = authorities(trusted)?.map(|roots| {
+        WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
+            .with_crls(revoked.iter().cloned())
+            .allow_unknown_revocation_status()
+            .build()
+            .map(|verifier| verifier as _)
+    });
+    Ok(Brokers {
+        by_authority: by_authority.transpose().map_err(|error| TlsError::Trust(error.to_string()))?,
+        known: known(trusted, revoked, provider),
+        checks_names: true,
+    })
 }
 
 fn known(
@@ -106,8 +139,8 @@ fn known(
     revoked: &[CertificateRevocationListDer<'static>],
     provider: &CryptoProvider,
 ) -> Known {
-    let issuers = Issuers::new(trusted, revoked, provider.signature_verification_algorithms);
-    Known { certificates: trusted.to_vec(), issuers }
+    let algorithms = provider.signature_verification_algorithms;
+    Known { certificates: trusted.to_vec(), issuers: Issuers::new(trusted, revoked, algorithms), algorithms }
 }
 
 /// A key with its certificates, checked to fit. rustls would refuse those of X.509 version 1 here, which `openssl x509 -req` makes
@@ -124,6 +157,23 @@ fn certified(identity: &Identity, provider: &CryptoProvider) -> Result<Certified
 }
 
 impl ServerSide {
+    pub(crate) fn client_verifier(&self, provider: &Arc<CryptoProvider>) -> Result<Clients, TlsError> {
+        let by_authority = authorities(&self.trusted)?.map(|roots| {
+            WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+                .with_crls(self.revoked.iter().cloned())
+                .allow_unknown_revocation_status()
+                .build()
+        });
+        let mut entries = RootCertStore::empty();
+        entries.add_parsable_certificates(self.trusted.iter().cloned());
+        Ok(Clients {
+            by_authority: by_authority.transpose().map_err(|error| TlsError::Trust(error.to_string()))?,
+            is_mandatory: self.client_auth == ClientAuth::Required,
+            subjects: entries.subjects(),
+            known: known(&self.trusted, &self.revoked, provider),
+        })
+    }
+
     /// What connections that come are served with.
     ///
     /// # Errors
@@ -140,18 +190,7 @@ impl ServerSide {
             .map_err(|error| TlsError::Versions(error.to_string()))?;
         let builder = match self.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
-            auth => {
-                let trust = |error: rustls::server::VerifierBuilderError| TlsError::Trust(error.to_string());
-                let known = known(&self.trusted, &self.revoked, &provider);
-                let verifier =
-                    WebPkiClientVerifier::builder_with_provider(authorities(&self.trusted), provider);
-                let verifier =
-                    verifier.with_crls(self.revoked.iter().cloned()).allow_unknown_revocation_status();
-                let verifier =
-                    if auth == ClientAuth::Requested { verifier.allow_unauthenticated() } else { verifier };
-                let by_authority = verifier.build().map_err(trust)?;
-                builder.with_client_cert_verifier(Arc::new(Clients { by_authority, known }))
-            }
+            _ => builder.with_client_cert_verifier(Arc::new(self.client_verifier(&provider)?)),
         };
         let mut config = builder.with_cert_resolver(Arc::new(ByName(keys)));
         // For `records`.
@@ -213,16 +252,9 @@ impl ClientSide {
         revoked: &[CertificateRevocationListDer<'static>],
     ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = self.ciphers.provider()?;
-        let by_authority =
-            WebPkiServerVerifier::builder_with_provider(authorities(&self.trusted), provider.clone())
-                .with_crls(revoked.iter().cloned())
-                .allow_unknown_revocation_status()
-                .build();
-        let by_authority = by_authority.map_err(|error| TlsError::Trust(error.to_string()))?;
         let verifier = Brokers {
-            by_authority,
-            known: known(&self.trusted, revoked, &provider),
             checks_names: self.checks_names,
+            ..server_verifier(&self.trusted, revoked, &provider)?
         };
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.ciphers.versions()?)

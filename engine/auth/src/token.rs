@@ -51,6 +51,7 @@ enum Material {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     P256(Vec<u8>),
     P384(Vec<u8>),
+    P521(Vec<u8>),
     Ed25519(Vec<u8>),
 }
 
@@ -58,13 +59,18 @@ impl KeySet {
     /// Reads a JWKS document. Keys of kinds that are not known here are passed over.
     ///
     /// # Errors
-    /// It is none, or has no key that could be used.
+    /// The document is malformed. One without usable keys is valid: the issuer may have withdrawn them all.
     pub fn parse(text: &str) -> Result<KeySet, String> {
         let document: Value =
             serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
         let keys = document.get("keys").and_then(Value::as_array).ok_or("it has no list \"keys\"")?;
-        let keys: Vec<Key> = keys.iter().filter_map(key).collect();
-        if keys.is_empty() { Err("it has no key that signs tokens".to_owned()) } else { Ok(KeySet(keys)) }
+        Ok(KeySet(keys.iter().filter_map(key).collect()))
+    }
+
+    /// Whether the set has no usable key, and so rejects every token.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     fn verify(&self, header: &Value, signed: &[u8], signature: &[u8]) -> Result<(), TokenError> {
@@ -105,6 +111,7 @@ fn key(value: &Value) -> Option<Key> {
         },
         ("EC", Some("P-256")) => Material::P256(point()?),
         ("EC", Some("P-384")) => Material::P384(point()?),
+        ("EC", Some("P-521")) => Material::P521(point()?),
         ("OKP", Some("Ed25519")) => Material::Ed25519(bytes("x")?),
         _ => return None,
     };
@@ -132,6 +139,7 @@ impl Material {
             }
             (Material::P256(key), "ES256") => Some(unparsed(&signature::ECDSA_P256_SHA256_FIXED, key)),
             (Material::P384(key), "ES384") => Some(unparsed(&signature::ECDSA_P384_SHA384_FIXED, key)),
+            (Material::P521(key), "ES512") => Some(unparsed(&signature::ECDSA_P521_SHA512_FIXED, key)),
             (Material::Ed25519(key), "EdDSA") => Some(unparsed(&signature::ED25519, key)),
             _ => None,
         }
@@ -143,7 +151,7 @@ impl Material {
 pub struct Rules {
     /// Who issues tokens; `None` is anybody with a known key.
     pub issuer: Option<String>,
-    /// For whom it may be: for one of these. Without any, it must name no audience.
+    /// For whom it may be: for one of these. If empty, the audience is not checked.
     pub audiences: Vec<String>,
     /// How much clocks may differ, in seconds.
     pub skew_seconds: i64,
@@ -195,10 +203,7 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
         Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
         _ => BTreeSet::new(),
     };
-    // A token that names its audience is for nobody else (RFC 7519, 4.1.3), also where no audience is expected.
-    if !(rules.audiences.is_empty() && audiences.is_empty())
-        && rules.audiences.iter().all(|one| !audiences.contains(one.as_str()))
-    {
+    if !rules.audiences.is_empty() && rules.audiences.iter().all(|one| !audiences.contains(one.as_str())) {
         return Err(TokenError::Audience);
     }
     let subject = claims.get(&rules.subject_claim).and_then(Value::as_str).map(str::trim).unwrap_or_default();

@@ -1,20 +1,21 @@
 //! Certificates that are trusted by themselves, and names that need not fit.
 //!
 //! Java trusts whatever certificate lies in a trust store, also one that signed itself and may sign others: that is what
-//! `openssl req -x509` makes, and what people try first.
+//! `openssl req -x509` makes, and what people try first. Only CA certificates vouch for others; any other entry must
+//! match exactly.
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use x509_cert::der::Decode;
 
+use crate::certificate::{check_validity, parse};
 use crate::version_one::{Issuers, VersionOne};
 
 /// What is trusted beside what webpki trusts.
@@ -23,40 +24,27 @@ pub(crate) struct Known {
     /// Certificates that count as they are.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     pub(crate) issuers: Issuers,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Known {
     /// Whether this one is known, or of version 1; `None` where it is for webpki to say.
     fn judge(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
         let is_known = self.certificates.iter().any(|known| known == certificate);
-        let Some(old) = VersionOne::read(certificate) else {
-            return is_known.then(|| within_its_time(certificate, now));
-        };
-        let signed = if is_known { Ok(()) } else { self.issuers.check_issuer(&old) };
-        Some(
-            signed
-                .and_then(|()| self.issuers.check_revoked(&old))
-                .and_then(|()| within_its_time(certificate, now)),
-        )
+        let signed =
+            if is_known { Ok(()) } else { self.issuers.check_issuer(&VersionOne::read(certificate)?) };
+        Some(signed.and_then(|()| {
+            let certificate = parse(certificate)?;
+            self.issuers.check_revoked(&certificate)?;
+            check_validity(&certificate, now)
+        }))
     }
-}
-
-fn within_its_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
-    let parsed = x509_cert::Certificate::from_der(certificate);
-    let parsed = parsed.map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-    let (validity, now) = (parsed.tbs_certificate().validity(), Duration::from_secs(now.as_secs()));
-    if now < validity.not_before.to_unix_duration() {
-        return Err(Error::InvalidCertificate(CertificateError::NotValidYet));
-    }
-    if now > validity.not_after.to_unix_duration() {
-        return Err(Error::InvalidCertificate(CertificateError::Expired));
-    }
-    Ok(())
 }
 
 /// Whom a client trusts.
 pub(crate) struct Brokers {
-    pub(crate) by_authority: Arc<dyn ServerCertVerifier>,
+    /// `None` if the trust store holds no CA.
+    pub(crate) by_authority: Option<Arc<dyn ServerCertVerifier>>,
     pub(crate) known: Known,
     /// Whether the certificate must be for the name that was called (`ssl.endpoint.identification.algorithm`).
     pub(crate) checks_names: bool,
@@ -87,8 +75,9 @@ impl ServerCertVerifier for Brokers {
             }
             return Ok(ServerCertVerified::assertion());
         }
+        let by_authority = self.by_authority.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         let judged =
-            self.by_authority.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+            by_authority.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         match judged {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -105,7 +94,7 @@ impl ServerCertVerifier for Brokers {
     ) -> Result<HandshakeSignatureValid, Error> {
         match VersionOne::read(cert) {
             Some(old) => self.known.issuers.check_tls12(&old, message, dss),
-            None => self.by_authority.verify_tls12_signature(message, cert, dss),
+            None => verify_tls12_signature(message, cert, dss, &self.known.algorithms),
         }
     }
 
@@ -117,18 +106,22 @@ impl ServerCertVerifier for Brokers {
     ) -> Result<HandshakeSignatureValid, Error> {
         match VersionOne::read(cert) {
             Some(old) => self.known.issuers.check_tls13(&old, message, dss),
-            None => self.by_authority.verify_tls13_signature(message, cert, dss),
+            None => verify_tls13_signature(message, cert, dss, &self.known.algorithms),
         }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_authority.supported_verify_schemes()
+        self.known.algorithms.supported_schemes()
     }
 }
 
 /// Whom a broker trusts.
 pub(crate) struct Clients {
-    pub(crate) by_authority: Arc<dyn ClientCertVerifier>,
+    /// `None` if the trust store holds no CA.
+    pub(crate) by_authority: Option<Arc<dyn ClientCertVerifier>>,
+    pub(crate) is_mandatory: bool,
+    /// Subjects of all trust store entries. Clients select their certificate by them.
+    pub(crate) subjects: Vec<DistinguishedName>,
     pub(crate) known: Known,
 }
 
@@ -144,11 +137,11 @@ impl ClientCertVerifier for Clients {
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.by_authority.client_auth_mandatory()
+        self.is_mandatory
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.by_authority.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -157,12 +150,11 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let by_authority = self.by_authority.verify_client_cert(end_entity, intermediates, now);
-        let is_revoked = matches!(by_authority, Err(Error::InvalidCertificate(CertificateError::Revoked)));
-        match self.known.judge(end_entity, now) {
-            Some(judged) if !is_revoked => judged.map(|()| ClientCertVerified::assertion()),
-            _ => by_authority,
+        if let Some(judged) = self.known.judge(end_entity, now) {
+            return judged.map(|()| ClientCertVerified::assertion());
         }
+        let by_authority = self.by_authority.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+        by_authority.verify_client_cert(end_entity, intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -173,7 +165,7 @@ impl ClientCertVerifier for Clients {
     ) -> Result<HandshakeSignatureValid, Error> {
         match VersionOne::read(cert) {
             Some(old) => self.known.issuers.check_tls12(&old, message, dss),
-            None => self.by_authority.verify_tls12_signature(message, cert, dss),
+            None => verify_tls12_signature(message, cert, dss, &self.known.algorithms),
         }
     }
 
@@ -185,11 +177,11 @@ impl ClientCertVerifier for Clients {
     ) -> Result<HandshakeSignatureValid, Error> {
         match VersionOne::read(cert) {
             Some(old) => self.known.issuers.check_tls13(&old, message, dss),
-            None => self.by_authority.verify_tls13_signature(message, cert, dss),
+            None => verify_tls13_signature(message, cert, dss, &self.known.algorithms),
         }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_authority.supported_verify_schemes()
+        self.known.algorithms.supported_schemes()
     }
 }

@@ -18,6 +18,8 @@ use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::{Certificate, Version};
 
+use crate::certificate::is_ca;
+
 /// Such a certificate.
 pub(crate) struct VersionOne(Certificate);
 
@@ -61,7 +63,11 @@ impl Issuers {
             let mut extensions = authority.tbs_certificate().extensions().into_iter().flatten();
             extensions.all(|extension| extension.extn_id != NameConstraints::OID)
         };
-        let authorities = trusted.iter().filter_map(|der| Certificate::from_der(der).ok()).filter(is_free);
+        let authorities = trusted
+            .iter()
+            .filter(|der| is_ca(der))
+            .filter_map(|der| Certificate::from_der(der).ok())
+            .filter(is_free);
         let list = |der: &CertificateRevocationListDer<'_>| {
             CertificateList::from_der(der).ok().map(|list: CertificateList| list.tbs_cert_list)
         };
@@ -73,7 +79,7 @@ impl Issuers {
     }
 
     /// Whether an authority has taken it back.
-    pub(crate) fn check_revoked(&self, VersionOne(certificate): &VersionOne) -> Result<(), Error> {
+    pub(crate) fn check_revoked(&self, certificate: &Certificate) -> Result<(), Error> {
         let signed = certificate.tbs_certificate();
         let lists = self.revoked.as_ref().ok_or(CertificateError::UnknownRevocationStatus)?;
         let own = lists.iter().filter(|list| list.issuer == *signed.issuer());

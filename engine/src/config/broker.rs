@@ -1,6 +1,7 @@
 //! A broker's settings: command line over environment over file over defaults, and above them what was altered
 //! while brokers ran.
 
+use core::net::IpAddr;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,10 +9,12 @@ use std::time::Duration;
 
 use super::alter::{self, AlterOp};
 use super::cleaner::CleanerSettings;
+use super::connection_limits::{self, ListenerConnectionLimits};
 use super::def::{ConfigError, Def, Kind, Support, list_items};
 use super::describe::{Described, DescribedSynonym, Source};
 use super::given::{Defaults, Given, Layer, Origin};
 use super::group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
+use super::interbroker_security;
 use super::listener::{self, Listener};
 use super::peers::{self, PeerSettings};
 use super::security::{SecuritySettings, Store};
@@ -75,6 +78,10 @@ pub struct BrokerSettings {
     pub connections_max: u32,
     /// `max.connections.per.ip`.
     pub connections_per_ip_max: u32,
+    /// `max.connections.per.ip.overrides`.
+    pub connections_per_ip_overrides: BTreeMap<IpAddr, u32>,
+    /// `listener.name.NAME.max.connections`.
+    pub connections_per_listener: ListenerConnectionLimits,
     /// `max.connection.creation.rate`, a second; `None` is no limit.
     pub connection_rate_max: Option<u32>,
     /// `max.incremental.fetch.session.cache.slots`, for all cores together.
@@ -168,7 +175,10 @@ impl BrokerSettings {
         }
         given.retain(|_, list| !list.is_empty());
         // Nothing of security is altered while a broker runs, and its patterns take long to compile.
-        BrokerSettings::resolve(given, unknown, &BTreeMap::new(), Some(self.security.clone()))
+        let mut settings =
+            BrokerSettings::resolve(given, unknown, &BTreeMap::new(), Some(self.security.clone()))?;
+        settings.connections_per_listener = self.connections_per_listener.with_dynamic(all, this);
+        Ok(settings)
     }
 
     /// As [`BrokerSettings::with_dynamic`], of settings that were stored by other rules: each that does not
@@ -295,7 +305,10 @@ impl BrokerSettings {
             sensitive: true,
             value_type: Kind::Text.value_type(),
             synonyms: Vec::new(),
-            documentation: "Unknown here: kept, without effect.".to_owned(),
+            documentation: match connection_limits::limited_listener(name) {
+                Some(_) => "The most connections to this listener at one time.".to_owned(),
+                None => "Unknown here: kept, without effect.".to_owned(),
+            },
         });
         known.chain(unknown).collect()
     }
@@ -410,6 +423,11 @@ impl BrokerSettings {
             connections_idle_ms_max: u64::try_from(long("connections.max.idle.ms")).ok(),
             connections_max: int("max.connections"),
             connections_per_ip_max: int("max.connections.per.ip"),
+            connections_per_ip_overrides: connection_limits::parse_overrides(
+                text(connection_limits::OVERRIDES).unwrap_or_default(),
+                int("max.connections.per.ip"),
+            )?,
+            connections_per_listener: ListenerConnectionLimits::new(of_listeners),
             connection_rate_max: Some(int("max.connection.creation.rate").max(1))
                 .filter(|&rate| rate < i32::MAX as u32),
             fetch_session_slots: int("max.incremental.fetch.session.cache.slots"),
@@ -472,6 +490,9 @@ impl BrokerSettings {
             unknown,
         };
         topic::parse(&BTreeMap::new(), &settings)?;
+        if settings.peers.is_some() {
+            interbroker_security::check(&settings, &settings.security)?;
+        }
         Ok(settings)
     }
 }

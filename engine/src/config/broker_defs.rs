@@ -346,13 +346,20 @@ pub(super) const DEFS: &[Def] = &[
         Some("2147483647"),
         "The most new connections of clients per second. Those above it wait for up to a second, or are closed.",
     ),
-    Def::new("max.connections", Kind::Int(1, i32::MAX), Some("2147483647"), "The most connections at one time."),
+    Def::new("max.connections", Kind::Int(1, i32::MAX), Some("2147483647"), "The most connections at one time. listener.name.NAME.max.connections also limits one listener."),
     Def::new(
         "max.connections.per.ip",
         // None at all would keep out whoever wants to change it back.
         Kind::Int(1, i32::MAX),
         Some("2147483647"),
         "The most connections from one address at one time.",
+    ),
+    Def::new(
+        "max.connections.per.ip.overrides",
+        Kind::Text,
+        Some(""),
+        "Limits for single addresses, as ADDRESS:COUNT, comma-separated; 0 blocks an address. Host names other than localhost are \
+         not resolved: they are refused if they lower the limit, and otherwise ignored.",
     ),
     Def::new(
         "max.decompressed.message.bytes",

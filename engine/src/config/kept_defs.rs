@@ -20,10 +20,10 @@ const JOINS: Support = Support::NoEffect(
 const GROUPS: Support = Support::NoEffect("each core keeps what it coordinates in its own memory");
 const METRICS: Support = Support::NoEffect("metrics are read from admin.listen");
 const ONE_DIRECTORY: Support = Support::NoEffect("there is one data directory");
-const ONE_LIMIT: Support = Support::NoEffect("max.connections.per.ip holds for every address");
 const ONE_NODE: Support = Support::NoEffect("brokers keep their metadata in a way of their own");
-const PEERS: Support = Support::NoEffect("brokers talk to each other at interbroker.listen alone");
-const PLUGINS: Support = Support::NoEffect("values stand in the file itself");
+const PEERS: Support = Support::NoEffect(
+    "brokers connect at interbroker.listen, but a cluster does not start unless that port has the protection requested here",
+);
 const PURGATORY: Support = Support::NoEffect("what waits is forgotten when it is answered");
 const QUEUES: Support = Support::NoEffect("net.receive_bytes bounds what waits");
 const QUOTAS: Support = Support::NoEffect("what is taken is spread evenly, without windows");
@@ -60,7 +60,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("alter.log.dirs.replication.quota.window.size.seconds", int(1), Some("1"), QUOTAS),
     kept("broker.heartbeat.interval.ms", int(i32::MIN), Some("2000"), ONE_NODE),
     kept("broker.session.timeout.ms", int(i32::MIN), Some("9000"), ONE_NODE),
-    kept("config.providers", Kind::List(&[]), Some(""), PLUGINS).dynamic(),
     kept("controlled.shutdown.enable", Kind::Bool, Some("true"), REPLICATION),
     kept("controller.quorum.append.linger.ms", int(0), Some("25"), ONE_NODE),
     kept("controller.quorum.bootstrap.servers", Kind::List(&[]), Some(""), JOINS),
@@ -125,7 +124,7 @@ pub(super) const DEFS: &[Def] = &[
     kept("group.streams.session.timeout.ms", int(1), Some("45000"), STREAMS_GROUPS),
     kept("group.streams.topology.description.plugin.class", Kind::Class, None, STREAMS_GROUPS),
     kept("initial.broker.registration.timeout.ms", int(i32::MIN), Some("60000"), ONE_NODE),
-    kept("inter.broker.listener.name", Kind::Text, None, REPLICATION),
+    kept("inter.broker.listener.name", Kind::Text, None, PEERS),
     kept("kafka.metrics.polling.interval.secs", int(1), Some("10"), METRICS),
     kept("kafka.metrics.reporters", Kind::List(&[]), Some(""), METRICS),
     kept("log.dir.failure.timeout.ms", long(1), Some("30000"), ONE_DIRECTORY),
@@ -134,7 +133,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("log.flush.start.offset.checkpoint.interval.ms", int(0), Some("60000"), CHECKPOINTS),
     kept("log.remote.copy.lag.bytes", long(-1), Some("-1"), TIERING).dynamic(),
     kept("log.remote.copy.lag.ms", long(-1), Some("0"), TIERING).dynamic(),
-    kept("max.connections.per.ip.overrides", Kind::Text, Some(""), ONE_LIMIT).dynamic(),
     kept("max.request.partition.size.limit", int(1), Some("2000"), ONE_NODE),
     kept("metadata.log.dir", Kind::Text, None, ONE_NODE),
     kept("metadata.log.max.record.bytes.between.snapshots", long(1), Some("20971520"), ONE_NODE),
@@ -212,8 +210,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("sasl.login.retry.backoff.ms", long(i64::MIN), Some("100"), SECURITY),
     kept("sasl.mechanism.controller.protocol", Kind::Text, Some("GSSAPI"), SECURITY),
     kept("sasl.mechanism.inter.broker.protocol", Kind::Text, Some("GSSAPI"), SECURITY).dynamic(),
-    kept("sasl.oauthbearer.allow.unverified.audience", Kind::Bool, Some("false"), SECURITY),
-    kept("sasl.oauthbearer.allow.unverified.issuer", Kind::Bool, Some("false"), SECURITY),
     kept("sasl.oauthbearer.assertion.algorithm", Kind::Text, Some("RS256"), SECURITY),
     kept("sasl.oauthbearer.assertion.claim.aud", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.assertion.claim.exp.seconds", Kind::Int(0, 86_400), Some("300"), SECURITY),
@@ -230,13 +226,10 @@ pub(super) const DEFS: &[Def] = &[
     kept("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", long(i64::MIN), Some("10000"), SECURITY),
     kept("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", long(i64::MIN), Some("100"), SECURITY),
     kept("sasl.oauthbearer.jwt.retriever.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"), SECURITY),
-    kept("sasl.oauthbearer.jwt.validator.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), SECURITY),
     kept("sasl.oauthbearer.scope", Kind::Text, None, SECURITY),
     kept("sasl.oauthbearer.scope.claim.name", Kind::Text, Some("scope"), SECURITY),
     kept("sasl.oauthbearer.token.endpoint.url", Kind::Text, None, SECURITY),
-    kept("sasl.server.max.receive.size", int(i32::MIN), Some("524288"), SECURITY),
     kept("security.inter.broker.protocol", Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Some("PLAINTEXT"), PEERS),
-    kept("security.providers", Kind::Text, None, SECURITY),
     kept("share.coordinator.append.linger.ms", int(-1), Some("-1"), SHARE_GROUPS),
     kept("share.coordinator.cached.buffer.max.bytes", int(524_288), Some("1048588"), SHARE_GROUPS).dynamic(),
     kept("share.coordinator.load.buffer.size", int(1), Some("5242880"), SHARE_GROUPS),
@@ -260,7 +253,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("ssl.protocol", Kind::Text, Some("TLSv1.3"), SECURITY).dynamic(),
     kept("ssl.provider", Kind::Text, None, SECURITY).dynamic(),
     kept("ssl.secure.random.implementation", Kind::Text, None, SECURITY).dynamic(),
-    kept("ssl.trustmanager.algorithm", Kind::Text, Some("PKIX"), SECURITY).dynamic(),
     kept("ssl.truststore.type", Kind::Text, Some("JKS"), SECURITY).dynamic(),
     kept("telemetry.max.bytes", int(1), Some("1048576"), METRICS),
     kept("transaction.abort.timed.out.transaction.cleanup.interval.ms", int(1), Some("10000"), ABORTED_IN_TIME),

@@ -16,6 +16,7 @@ mod alter;
 pub mod broker;
 mod broker_defs;
 mod cleaner;
+mod connection_limits;
 mod def;
 mod describe;
 pub mod docs;
@@ -24,6 +25,7 @@ mod given;
 mod group;
 mod group_defs;
 mod inherit;
+mod interbroker_security;
 mod kept_defs;
 mod listener;
 pub mod own_group;
@@ -44,6 +46,7 @@ mod transaction;
 pub use alter::AlterOp;
 pub use broker::BrokerSettings;
 pub use cleaner::CleanerSettings;
+pub use connection_limits::ListenerConnectionLimits;
 pub use def::{ConfigError, Def, Kind, Support, ValueType};
 pub use describe::{Described, DescribedSynonym, Source};
 pub use given::{Layer, Origin};
@@ -55,6 +58,7 @@ pub use security::{
     DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,
     TokenSettings,
 };
+pub use security_values::listener_protocol;
 pub use topic::{Cleanup, TopicSettings};
 pub use transaction::TransactionSettings;
 

@@ -97,7 +97,7 @@ pub enum KeySource {
         url: String,
         /// How often they are fetched.
         refresh: Duration,
-        /// Who vouches for that server, beside the system's authorities.
+        /// The trust store for that server, which replaces the system's CAs.
         trusted: Option<Store>,
     },
 }
@@ -133,6 +133,8 @@ pub struct ListenerSecurity {
     pub passwords: BTreeMap<String, Hidden>,
     /// How long a login holds, for the mechanisms that have a limit.
     pub reauthenticate: BTreeMap<Mechanism, Duration>,
+    /// `sasl.server.max.receive.size`.
+    pub login_bytes_max: Option<usize>,
     /// How it encrypts.
     pub tls: Option<TlsSettings>,
     /// What signed tokens are checked by.

@@ -28,6 +28,16 @@ const BUILT_IN: [&str; 4] = [
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
 ];
 
+/// Kafka's token validators. None checks more than Ringlog does.
+pub(super) const JWT_VALIDATORS: [&str; 3] = [
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.ClientJwtValidator",
+];
+
+/// The names of Java's standard trust managers.
+pub(super) const TRUST_MANAGERS: [&str; 5] = ["PKIX", "SunPKIX", "X509", "X.509", "SunX509"];
+
 fn refuse_plug_ins(value: &str) -> Option<&'static str> {
     (!value.is_empty() && !BUILT_IN.contains(&value))
         .then_some("Java classes cannot be loaded, and its rules would not hold: take this setting out")
@@ -35,12 +45,6 @@ fn refuse_plug_ins(value: &str) -> Option<&'static str> {
 
 fn refuse_bare_names(value: &str) -> Option<&'static str> {
     value.split(';').any(|user| !user.trim().is_empty() && !user.contains(':')).then_some("write User:NAME")
-}
-
-fn refuse_rules(value: &str) -> Option<&'static str> {
-    auth::subject::MappingRules::parse(value)
-        .err()
-        .map(|_| "write RULE:pattern/replacement/[LU], and DEFAULT, separated by commas")
 }
 
 fn refuse_versions(value: &str) -> Option<&'static str> {
@@ -73,6 +77,7 @@ pub(super) const DEFS: &[Def] = &[
          connect may do everything.",
     )
     .refuse(refuse_other_authorizers),
+    Def::new("config.providers", Kind::List(&[]), Some(""), "Aliases for placeholders such as `${ALIAS:NAME}`, which are resolved at startup. config.providers.ALIAS.class names Kafka's environment, file or directory provider. The aliases env, file and dir need no declaration."),
     Def::new(
         "connection.failed.authentication.delay.ms",
         Kind::Int(0, i32::MAX),
@@ -104,13 +109,18 @@ pub(super) const DEFS: &[Def] = &[
         "For PLAIN the users: `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"her password\";`. \
          Users of SCRAM are metadata (`kafka-configs --entity-type users`, `ringlog user`).",
     ),
-    text("sasl.oauthbearer.expected.audience", Some(""), "For whom tokens must be: one of these, comma-separated. Empty: they must name no audience."),
-    text("sasl.oauthbearer.expected.issuer", None, "Who must have issued tokens."),
+    Def::new("sasl.oauthbearer.allow.unverified.audience", Kind::Bool, Some("false"), "Accept tokens for any audience if sasl.oauthbearer.expected.audience is not set.").fixed(),
+    Def::new("sasl.oauthbearer.allow.unverified.issuer", Kind::Bool, Some("false"), "Accept tokens from any issuer if sasl.oauthbearer.expected.issuer is not set.").fixed(),
+    text("sasl.oauthbearer.expected.audience", Some(""), "A token's aud claim must include one of these comma-separated values. Required for OAUTHBEARER."),
+    text("sasl.oauthbearer.expected.issuer", None, "A token's iss claim must equal this value. Required for OAUTHBEARER."),
     Def::new("sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::Long(0, i64::MAX), Some("3600000"), "How often the keys are fetched from an address, ms; also within seconds of a token that no known key signed.").fixed(),
     text("sasl.oauthbearer.jwks.endpoint.url", None, "The public keys that sign tokens, a JWKS document: at an https:// or http:// address, or in file:///PATH, which is read again when it changes."),
+    Def::new("sasl.oauthbearer.jwt.validator.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"), "An OAUTHBEARER listener accepts only Kafka's own validators, and always verifies signatures.").fixed(),
     Def::new("sasl.oauthbearer.clock.skew.seconds", Kind::Int(0, 3600), Some("30"), "How much the clock of who issues tokens may differ, in seconds.").fixed(),
     text("sasl.oauthbearer.sub.claim.name", Some("sub"), "The claim of a token that names the user."),
     Def::new("sasl.server.callback.handler.class", Kind::Class, None, "Kafka's OAuthBearerValidatorCallbackHandler may be named: tokens are checked so with or without it.").fixed().refuse(refuse_plug_ins),
+    Def::new("sasl.server.max.receive.size", Kind::Int(i32::MIN, i32::MAX), Some("524288"), "The largest request before authentication, in bytes. Values above 65536 count as 65536.").fixed(),
+    text("security.providers", None, "Java security providers cannot be loaded, so this must be unset if a listener uses TLS or SASL."),
     Def::new(
         "ssl.cipher.suites",
         Kind::List(&[]),
@@ -138,8 +148,8 @@ pub(super) const DEFS: &[Def] = &[
          it changes.",
     ),
     secret("ssl.keystore.password", "The password of that file."),
-    text("ssl.principal.mapping.rules", Some("DEFAULT"), "Who somebody is by the name in his certificate: RULE:pattern/replacement/[LU], DEFAULT.")
-        .refuse(refuse_rules),
+    text("ssl.principal.mapping.rules", Some("DEFAULT"), "Who somebody is by the name in his certificate: RULE:pattern/replacement/[LU], DEFAULT."),
+    text("ssl.trustmanager.algorithm", Some("PKIX"), "A listener that verifies client certificates accepts only Java's standard algorithms, PKIX and SunX509."),
     secret("ssl.truststore.certificates", "Authorities of clients as PEM text, in place of ssl.truststore.location."),
     text("ssl.truststore.location", None, "Authorities whose certificates clients may show: a PEM, PKCS12 or JKS file. It is read again when it changes."),
     secret("ssl.truststore.password", "The password of that file."),

@@ -17,10 +17,12 @@ use super::security::{
     DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,
     TokenSettings,
 };
-use super::security_defs;
+use super::security_defs::{self, JWT_VALIDATORS, TRUST_MANAGERS};
 
 /// What every setting of one listener begins with.
 const PREFIX: &str = "listener.name.";
+
+const JAAS: &str = "sasl.jaas.config";
 
 /// The definition of a setting for one listener; `None` where the name is no such one, or of one that has no effect for a
 /// listener alone.
@@ -95,6 +97,10 @@ impl Values<'_> {
             let reason = "clients are to show certificates, and nobody says whose count: name a file with their authorities";
             return Err(ConfigError::new("ssl.truststore.location", "", reason));
         }
+        if client_auth != ClientAuth::None {
+            const ALGORITHM: &str = "ssl.trustmanager.algorithm";
+            refuse_plug_in(ALGORITHM, self.get(ALGORITHM), &TRUST_MANAGERS)?;
+        }
         let ciphers =
             Ciphers { versions: self.list("ssl.enabled.protocols"), suites: self.list("ssl.cipher.suites") };
         let revoked = self.get("ringlog.ssl.crl.location");
@@ -151,7 +157,6 @@ impl Values<'_> {
 
     fn logins(&self, out: &mut ListenerSecurity) -> Result<(), ConfigError> {
         const MECHANISMS: &str = "sasl.enabled.mechanisms";
-        const JAAS: &str = "sasl.jaas.config";
         let listener = self.listener.to_ascii_uppercase();
         if self.list(MECHANISMS).iter().any(|name| name == "GSSAPI") {
             let reason = format!(
@@ -165,13 +170,13 @@ impl Values<'_> {
             return Err(ConfigError::new(MECHANISMS, "", reason));
         }
         if out.mechanisms.contains(&Mechanism::Plain) {
-            let jaas = self.of_mechanism(Mechanism::Plain, JAAS).unwrap_or_default();
-            let refuse = |reason: String| ConfigError::new(JAAS, "(withheld)", reason);
-            let module = LoginModule::parse(&jaas).map_err(|why| {
-                refuse(format!(
-                    "{why}: for PLAIN write org.apache.kafka.common.security.plain.PlainLoginModule required \
-                     user_NAME=\"PASSWORD\";"
-                ))
+            let module = self.login_module(Mechanism::Plain, "PlainLoginModule")?.ok_or_else(|| {
+                let reason = format!(
+                    "listener {listener} has no users for PLAIN: write \
+                     org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\"; here or in the \
+                     listener's section of the JAAS file"
+                );
+                ConfigError::new(JAAS, "(withheld)", reason)
             })?;
             let users = module.users().map(|(user, password)| (user.to_owned(), Hidden(password.to_owned())));
             out.passwords = users.collect();
@@ -181,6 +186,7 @@ impl Values<'_> {
             out.reauthenticate
                 .extend(ms.filter(|&ms| ms > 0).map(|ms| (mechanism, Duration::from_millis(ms))));
         }
+        out.login_bytes_max = self.get("sasl.server.max.receive.size").and_then(|bytes| bytes.parse().ok());
         out.tokens = out.mechanisms.contains(&Mechanism::OAuthBearer).then(|| self.tokens()).transpose()?;
         Ok(())
     }
@@ -193,7 +199,7 @@ impl Values<'_> {
             Some(("file", path)) => KeySource::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
             Some(("https" | "http", _)) => KeySource::Url {
                 refresh: Duration::from_millis(number("jwks.endpoint.refresh.ms").unsigned_abs()),
-                trusted: self.issuer_store(),
+                trusted: self.issuer_store()?,
                 url,
             },
             _ => {
@@ -207,15 +213,53 @@ impl Values<'_> {
             skew_seconds: number("clock.skew.seconds"),
             subject_claim: get("sub.claim.name").unwrap_or_else(|| "sub".into()),
         };
+        refuse_plug_in("sasl.oauthbearer.jwt.validator.class", get("jwt.validator.class"), &JWT_VALIDATORS)?;
+        for (claim, is_checked) in
+            [("issuer", rules.issuer.is_some()), ("audience", !rules.audiences.is_empty())]
+        {
+            let opt_out = format!("allow.unverified.{claim}");
+            if !is_checked && !get(&opt_out).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+                let reason = format!(
+                    "OAUTHBEARER requires it; to accept any {claim}, set sasl.oauthbearer.{opt_out}=true"
+                );
+                return Err(ConfigError::new(&format!("sasl.oauthbearer.expected.{claim}"), "", reason));
+            }
+        }
         Ok(TokenSettings { keys, rules })
     }
 
     /// Kafka has the trust store for the issuer's server among the options of the mechanism's JAAS entry (KIP-768).
-    fn issuer_store(&self) -> Option<Store> {
-        let module =
-            LoginModule::parse(&self.of_mechanism(Mechanism::OAuthBearer, "sasl.jaas.config")?).ok()?;
-        let password = module.option("ssl.truststore.password").map(|text| Hidden(text.to_owned()));
-        Some(Store::File { path: module.option("ssl.truststore.location")?.to_owned(), password })
+    fn issuer_store(&self) -> Result<Option<Store>, ConfigError> {
+        let Some(module) = self.login_module(Mechanism::OAuthBearer, "OAuthBearerLoginModule")? else {
+            return Ok(None);
+        };
+        let option = |name| module.option(name).map(str::to_owned);
+        let password = option("ssl.truststore.password").map(Hidden);
+        let file = option("ssl.truststore.location").map(|path| Store::File { path, password });
+        Ok(file.or_else(|| option("ssl.truststore.certificates").map(Hidden).map(Store::Text)))
+    }
+
+    fn login_module(&self, mechanism: Mechanism, class: &str) -> Result<Option<LoginModule>, ConfigError> {
+        LoginModule::find(&self.of_mechanism(mechanism, JAAS).unwrap_or_default(), class).map_err(|why| {
+            ConfigError::new(JAAS, "(withheld)", format!("{why}: write {class} required NAME=\"VALUE\";"))
+        })
+    }
+
+    fn mapping_rules(&self) -> Result<MappingRules, ConfigError> {
+        const RULES: &str = "ssl.principal.mapping.rules";
+        let rules = self.get(RULES).unwrap_or_default();
+        MappingRules::parse(&rules).map_err(|reason| ConfigError::new(RULES, &rules, reason))
+    }
+}
+
+/// Refuses a value that selects custom Java code, because Kafka may rely on that code to reject clients.
+fn refuse_plug_in(name: &str, value: Option<String>, built_in: &[&str]) -> Result<(), ConfigError> {
+    match value {
+        Some(value) if !built_in.iter().any(|known| known.eq_ignore_ascii_case(&value)) => {
+            let reason = "Java classes cannot be loaded, so its checks would not run: remove this setting";
+            Err(ConfigError::new(name, &value, reason))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -245,6 +289,7 @@ pub(super) fn resolve(
         admin: all.tls_of_port("admin")?,
         audit_topic: all.get("ringlog.audit.topic"),
     };
+    all.mapping_rules()?;
     let protocols = protocols(map)?;
     for listener in listeners {
         let protocol = protocols.iter().find(|(of, _)| listener.name.eq_ignore_ascii_case(of));
@@ -254,10 +299,12 @@ pub(super) fn resolve(
         };
         let values = Values { of_all, of_listeners, listener: listener.name.to_ascii_lowercase() };
         let mut security = ListenerSecurity { protocol, ..ListenerSecurity::default() };
+        if protocol != Protocol::Plaintext {
+            refuse_plug_in("security.providers", values.get("security.providers"), &[])?;
+        }
         if protocol.is_encrypted() {
             security.tls = Some(values.tls(protocol)?);
-            let rules = values.get("ssl.principal.mapping.rules").unwrap_or_default();
-            security.names = MappingRules::parse(&rules).expect("checked by its definition");
+            security.names = values.mapping_rules()?;
         }
         if protocol.has_logins() {
             values.logins(&mut security)?;
@@ -280,5 +327,18 @@ fn protocols(map: &str) -> Result<Vec<(&str, Protocol)>, ConfigError> {
         })?;
         Ok((name.trim(), known))
     };
-    list_items(map).map(protocol).collect()
+    let all: Vec<_> = list_items(map).map(protocol).collect::<Result<_, _>>()?;
+    for (name, protocol) in &all {
+        if all.iter().any(|other| other.0.eq_ignore_ascii_case(name) && other.1 != *protocol) {
+            return Err(refuse(format!("listener {name} has two protocols: remove one")));
+        }
+    }
+    Ok(all)
+}
+
+/// A listener's protocol according to `listener.security.protocol.map`, or else the protocol that it is named after.
+#[must_use]
+pub fn listener_protocol(map: &str, listener: &str) -> Option<Protocol> {
+    let mapped = protocols(map).ok()?.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(listener));
+    mapped.map(|(_, protocol)| protocol).or_else(|| Protocol::named(listener))
 }

@@ -3,7 +3,10 @@
 use std::sync::LazyLock;
 
 use super::def::{self, ConfigError, Def};
-use super::{broker_defs, kept_defs, promised_defs, ringlog_defs, security_defs, security_values, suggest};
+use super::{
+    broker_defs, connection_limits, kept_defs, promised_defs, ringlog_defs, security_defs, security_values,
+    suggest,
+};
 
 /// What each table holds: settings of Kafka that work here, those of security among them, that change nothing, and that would
 /// promise what does not exist; settings of our own.
@@ -59,17 +62,24 @@ pub(super) fn find(name: &str, value: &str) -> Result<&'static Def, ConfigError>
 pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, ConfigError> {
     static UNKNOWN: Def = Def::new("", super::Kind::Text, None, "");
     const NAME_BYTES_MAX: usize = 255;
-    if let Some(def) = def(name).or_else(|| security_values::of_listener(name)) {
-        return Ok(def);
-    }
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
         let reason = format!("the name of a setting has 1 to {NAME_BYTES_MAX} bytes");
         return Err(ConfigError::new(&name.chars().take(32).collect::<String>(), value, reason));
     }
+    if let Some(def) = def(name).or_else(|| of_listener(name)) {
+        return Ok(def);
+    }
+    check_of_listener(name, value)?;
     match suggest::slip(name, ALL.iter().map(|def| def.name)) {
         Some(_) => Err(def::unknown(name, value, ALL.iter().map(|def| def.name))),
         None => Ok(&UNKNOWN),
     }
+}
+
+/// The definition of a listener-prefixed setting that has an effect.
+fn of_listener(name: &str) -> Option<&'static Def> {
+    let limit = connection_limits::limited_listener(name).map(|_| &connection_limits::PER_LISTENER);
+    limit.or_else(|| security_values::of_listener(name))
 }
 
 /// Checks a setting for one listener, `listener.name.NAME.SETTING`: whether it is one that works here.
@@ -78,7 +88,7 @@ pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, Conf
 /// A value that cannot be, or one that would promise what does not exist.
 pub fn check_of_listener(name: &str, value: &str) -> Result<bool, ConfigError> {
     let named = |e: ConfigError| ConfigError { name: name.to_owned(), ..e };
-    if let Some(def) = security_values::of_listener(name) {
+    if let Some(def) = of_listener(name) {
         return def.check(value.trim()).map(|()| true).map_err(named);
     }
     let Some(rest) = name.strip_prefix("listener.name.") else { return Ok(false) };

@@ -229,7 +229,7 @@ fn plain(message: &[u8], book: &impl Book, attempt: &mut String) -> Result<Done,
         return Err(LoginError::Password);
     };
     *attempt += &format!(" as {user:.249}");
-    if user.is_empty() || !book.is_password(user, password) {
+    if user.is_empty() || password.is_empty() || !book.is_password(user, password) {
         return Err(LoginError::Password);
     }
     if !acts_as.is_empty() && acts_as != user {

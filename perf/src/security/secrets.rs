@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, anyhow};
+use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 use java_properties::PropertiesIter;
 
 use super::names::is_secret;
@@ -37,17 +38,9 @@ pub fn resolve(value: &str) -> anyhow::Result<String> {
     // What was moved is what the user typed, and may have references of its own.
     let moved = reference(value).filter(|(_, name)| name.starts_with(MOVED));
     let moved = moved.map(|(provider, name)| look_up(provider, name)).transpose()?;
-    let (mut out, mut rest) = (String::new(), moved.as_deref().unwrap_or(value));
-    while let Some(end) = rest.find('}') {
-        let (piece, behind) = rest.split_at(end + 1);
-        let (before, last) = piece.split_at(piece.rfind("${").unwrap_or(0));
-        match reference(last) {
-            Some((provider, place)) => out.extend([before, &look_up(provider, place)?]),
-            None => out.push_str(piece),
-        }
-        rest = behind;
-    }
-    Ok(out + rest)
+    expand(moved.as_deref().unwrap_or(value), |text| {
+        split_provider(text).map(|(provider, place)| look_up(provider, place)).transpose()
+    })
 }
 
 /// `NAME=VALUE` as it was typed, before [`leave_process_list`] moved its value here or in the program that started this one.
@@ -61,23 +54,27 @@ pub fn as_typed(setting: &str) -> String {
 }
 
 /// Provider and place, if the text is one reference and nothing else.
-fn reference(text: &str) -> Option<(&str, &str)> {
-    let (provider, place) = text.strip_prefix("${")?.strip_suffix('}')?.split_once(':')?;
-    (["env", "file", "dir"].contains(&provider) && !place.contains('}')).then_some((provider, place))
+fn reference(text: &str) -> Option<(ConfigProvider, &str)> {
+    split_provider(text.strip_prefix("${")?.strip_suffix('}')?).filter(|(_, place)| !place.contains('}'))
 }
 
-fn look_up(provider: &str, place: &str) -> anyhow::Result<String> {
-    let whole = |path: &Path| {
-        text::read(path, FILE_BYTES_MAX).map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
-    };
-    match (provider, place.rsplit_once(':')) {
-        ("env", _) => std::env::var(place).map_err(|_| anyhow!("the variable {place} is not set")),
-        ("dir", Some((folder, file))) => whole(&Path::new(folder).join(file)),
-        (_, Some((path, key))) => {
-            let found = properties(Path::new(path))?.into_iter().rfind(|(name, _)| name == key);
-            found.map(|(_, value)| value).with_context(|| format!("{path} has no {key}"))
+fn split_provider(text: &str) -> Option<(ConfigProvider, &str)> {
+    let (alias, place) = text.split_once(':')?;
+    Some((ConfigProvider::from_alias(alias)?, place))
+}
+
+fn look_up(provider: ConfigProvider, place: &str) -> anyhow::Result<String> {
+    match provider.locate(place) {
+        ValueLocation::Variable(name) => {
+            std::env::var(name).map_err(|_| anyhow!("the variable {name} is not set"))
         }
-        (_, None) => whole(Path::new(place)),
+        ValueLocation::File(path) => {
+            Ok(text::read(&path, FILE_BYTES_MAX)?.trim_end_matches(['\r', '\n']).to_owned())
+        }
+        ValueLocation::Property(path, key) => {
+            let found = properties(&path)?.into_iter().rfind(|(name, _)| name == key);
+            found.map(|(_, value)| value).with_context(|| format!("{} has no {key}", path.display()))
+        }
     }
 }
 

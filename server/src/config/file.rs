@@ -1,12 +1,16 @@
 //! A file of settings: TOML, or a `server.properties` of Apache Kafka.
 
 use std::borrow::Cow;
+use std::io::Read;
 use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8, mem::decode_latin1};
 use java_properties::PropertiesIter;
 
 use super::Refused;
+
+/// The largest file of settings or secrets, in bytes.
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// What stands in a file, in its order.
 pub(super) struct Contents {
@@ -22,11 +26,7 @@ pub(super) struct Contents {
 /// It cannot be read, or is neither of the two.
 pub(super) fn read(path: &Path) -> Result<Contents, Refused> {
     let shown = path.display();
-    let bytes = std::fs::read(path)
-        .map_err(|e| Refused(format!("the configuration file {shown} cannot be read: {e}")))?;
-    let text = decode(&bytes).ok_or_else(|| {
-        Refused(format!("the configuration file {shown} mixes UTF-8 with another encoding: save it as UTF-8"))
-    })?;
+    let text = read_text(path).map_err(|reason| Refused(format!("the configuration file {reason}")))?;
     if let Some(form) = neither(path, &text) {
         return Err(Refused(format!(
             "the configuration file {shown} is {form}: settings are read from TOML, with Kafka's names under [kafka], or from a \
@@ -47,6 +47,33 @@ pub(super) fn read(path: &Path) -> Result<Contents, Refused> {
         sections(table, path)?
     };
     Ok(Contents { values, is_kafkas })
+}
+
+/// Reads a text file in any supported encoding. An error begins with the path.
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
+    let (shown, mut bytes) = (path.display(), Vec::new());
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|e| format!("{shown} cannot be read: {e}"))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!("{shown} is larger than {FILE_BYTES_MAX} bytes"));
+    }
+    decode(&bytes)
+        .map(Cow::into_owned)
+        .ok_or_else(|| format!("{shown} mixes UTF-8 with another encoding: save it as UTF-8"))
+}
+
+/// Reads one value of a properties file. Errors never quote the file, which may hold secrets.
+pub(super) fn read_property(path: &Path, key: &str) -> Result<String, String> {
+    let mut found = None;
+    PropertiesIter::new_with_encoding(read_text(path)?.as_bytes(), UTF_8)
+        .read_into(|name, value| {
+            if name == key {
+                found = Some(value);
+            }
+        })
+        .map_err(|e| format!("line {} of {} is malformed", e.line_number().unwrap_or(1), path.display()))?;
+    found.ok_or_else(|| format!("{} has no property {key}", path.display()))
 }
 
 /// Text as it is saved on any system: UTF-8, UTF-16 by its mark, else Latin-1, in which Java reads such files. `None`

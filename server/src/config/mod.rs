@@ -13,6 +13,8 @@
 
 mod file;
 mod jaas_file;
+mod listen_flag;
+mod providers;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -109,7 +111,8 @@ impl Config {
     /// The first setting that is unknown or refused.
     pub fn load(sources: &Sources) -> Result<Config, Refused> {
         let mut unknown = Vec::new();
-        let mut layers = Vec::from_iter(jaas_file::layer(&sources.env)?);
+        let jaas = jaas_file::read(&sources.env)?;
+        let mut layers = vec![Layer { origin: Origin::File, values: jaas.settings }];
         let contents = sources.file.as_deref().map(file::read).transpose()?;
         let containers = of_containers(&sources.env);
         if contents.as_ref().is_some_and(|c| c.is_kafkas) || containers.contains_key("advertised.listeners") {
@@ -118,7 +121,7 @@ impl Config {
         }
         if let Some(contents) = contents {
             let values = match contents.is_kafkas {
-                true => of_kafkas_file(contents.values, &mut unknown)?,
+                true => of_kafkas_file(contents.values, &mut unknown),
                 false => named(contents.values),
             };
             layers.push(Layer { origin: Origin::File, values });
@@ -133,9 +136,17 @@ impl Config {
         });
         layers.push(Layer { origin: Origin::Set, values: named(set.collect::<Result<Vec<_>, Refused>>()?) });
         layers.push(Layer { origin: Origin::Flag, values: named(sources.flags.clone()) });
+        providers::resolve(&mut layers, &sources.env)?;
         layers.iter_mut().for_each(|layer| at_home(&mut layer.values, &sources.env));
-        let broker = BrokerSettings::parse(&layers).map_err(|e| Refused(e.to_string()))?;
-        Config::resolve(broker, &unknown)
+        let broker = BrokerSettings::parse(&layers).map_err(|error| match &jaas.read_error {
+            Some(cause) if error.name == jaas_file::SETTING => Refused(format!("{cause}; {error}")),
+            _ => Refused(error.to_string()),
+        })?;
+        let downgrade = listen_flag::check(&layers, &broker)?;
+        let mut config = Config::resolve(broker, &unknown)?;
+        let warnings = [downgrade, jaas.read_error, config.warning.take()];
+        config.warning = warnings.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
+        Ok(config)
     }
 
     fn resolve(broker: BrokerSettings, unknown: &[String]) -> Result<Config, Refused> {
@@ -216,26 +227,23 @@ fn named(settings: Vec<(String, String)>) -> BTreeMap<String, String> {
 }
 
 /// The settings of a `server.properties`. Names that nobody knows here go to `unknown`.
-fn of_kafkas_file(
-    settings: Vec<(String, String)>,
-    unknown: &mut Vec<String>,
-) -> Result<BTreeMap<String, String>, Refused> {
+fn of_kafkas_file(settings: Vec<(String, String)>, unknown: &mut Vec<String>) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for (name, value) in settings {
-        let is_of_listener = broker::check_of_listener(&name, &value).map_err(|e| Refused(e.to_string()))?;
-        if broker::def(&name).is_none() && !is_of_listener {
-            unknown.push(name);
-        } else if let Some((provider, _)) = value.split_once("${").and_then(|(_, rest)| rest.split_once(':'))
-        {
-            return Err(Refused(format!(
-                "the value of {name} is to come from the config provider {provider:?}, which only Kafka has: write \
-                 the value itself"
-            )));
-        } else {
+        if is_known(&name, &value) {
             values.insert(name, value);
+        } else {
+            unknown.push(name);
         }
     }
-    Ok(values)
+    values
+}
+
+/// Whether the broker uses or refuses a setting. Its value is checked later, once placeholders are resolved.
+fn is_known(name: &str, value: &str) -> bool {
+    broker::def(name).is_some()
+        || providers::is_declaration(name)
+        || broker::check_of_listener(name, value) != Ok(false)
 }
 
 /// What is asked for and does not happen.
@@ -268,8 +276,7 @@ fn of_containers(env: &[(String, String)]) -> BTreeMap<String, String> {
     let setting = |(name, value): &(String, String)| {
         let name = KAFKA_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?;
         let name = name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
-        let is_known = broker::def(&name).is_some() || broker::check_of_listener(&name, value) != Ok(false);
-        is_known.then(|| (name, value.clone()))
+        is_known(&name, value).then(|| (name, value.clone()))
     };
     env.iter().filter_map(setting).collect()
 }
@@ -302,7 +309,7 @@ fn from_env(whole: &str, rest: &str) -> Result<String, Refused> {
     if let Some(def) = named(rest).or_else(|| named(bare)) {
         return Ok(def.name.to_owned());
     }
-    if rest.contains("__") {
+    if rest.contains("__") || providers::is_declaration(&folded(bare)) {
         return Ok(folded(bare));
     }
     Err(Refused(format!("unknown variable {whole}: write a setting's name, as in RINGLOG_NUM_PARTITIONS")))

@@ -1,6 +1,7 @@
 //! Accepting connections, within limits.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -33,15 +34,20 @@ struct Counts {
     limits: Limits,
     total: usize,
     per_ip: FxHashMap<IpAddr, usize>,
+    per_listener: FxHashMap<usize, usize>,
 }
 
 /// How many connections there may be at a time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// By `max.connections`.
     pub total: usize,
     /// From one address, by `max.connections.per.ip`.
     pub per_ip: usize,
+    /// By `max.connections.per.ip.overrides`.
+    pub per_ip_overrides: BTreeMap<IpAddr, u32>,
+    /// By `listener.name.NAME.max.connections`, in the order of the listeners.
+    pub per_listener: Vec<Option<u32>>,
     /// By the files that this process may have open.
     pub descriptors: usize,
 }
@@ -70,6 +76,10 @@ enum Refusal {
     Total(usize),
     #[error("max.connections.per.ip is {0}, and its address has as many")]
     PerIp(usize),
+    #[error("max.connections.per.ip.overrides limits its address to {0} connections")]
+    PerIpOverride(u32),
+    #[error("the listener has reached its max.connections of {0}")]
+    PerListener(u32),
     #[error(
         "there are {0}, and this process may not have more files open: raise the limit with `ulimit -n 65536` \
          (systemd: LimitNOFILE=65536)"
@@ -81,7 +91,14 @@ impl Admission {
     /// Nobody is in yet.
     #[must_use]
     pub fn new(limits: Limits) -> Admission {
-        Admission { counts: Mutex::new(Counts { limits, total: 0, per_ip: FxHashMap::default() }) }
+        Admission {
+            counts: Mutex::new(Counts {
+                limits,
+                total: 0,
+                per_ip: FxHashMap::default(),
+                per_listener: FxHashMap::default(),
+            }),
+        }
     }
 
     /// Other limits from now on. Connections above them stay.
@@ -89,9 +106,9 @@ impl Admission {
         self.counts.lock().expect("no holder panics").limits = limits;
     }
 
-    fn enter(&self, ip: IpAddr) -> Result<(), Refusal> {
+    fn enter(&self, ip: IpAddr, listener: usize) -> Result<(), Refusal> {
         let mut counts = self.counts.lock().expect("no holder panics");
-        let (limits, total) = (counts.limits, counts.total);
+        let (limits, total) = (&counts.limits, counts.total);
         let of_ip = counts.per_ip.get(&ip).copied().unwrap_or(0);
         if total >= limits.total {
             return Err(Refusal::Total(limits.total));
@@ -99,17 +116,27 @@ impl Admission {
         if total >= limits.descriptors {
             return Err(Refusal::Descriptors(total));
         }
-        if of_ip >= limits.per_ip {
-            return Err(Refusal::PerIp(limits.per_ip));
+        match limits.per_ip_overrides.get(&ip) {
+            Some(&limit) if of_ip >= limit as usize => return Err(Refusal::PerIpOverride(limit)),
+            None if of_ip >= limits.per_ip => return Err(Refusal::PerIp(limits.per_ip)),
+            _ => {}
         }
+        let of_listener = counts.per_listener.get(&listener).copied().unwrap_or(0);
+        if let Some(&Some(limit)) = limits.per_listener.get(listener)
+            && of_listener >= limit as usize
+        {
+            return Err(Refusal::PerListener(limit));
+        }
+        counts.per_listener.insert(listener, of_listener + 1);
         counts.per_ip.insert(ip, of_ip + 1);
         counts.total += 1;
         Ok(())
     }
 
-    fn leave(&self, ip: IpAddr) {
+    fn leave(&self, ip: IpAddr, listener: usize) {
         let mut counts = self.counts.lock().expect("no holder panics");
         counts.total -= 1;
+        counts.per_listener.entry(listener).and_modify(|count| *count -= 1);
         if let Some(of_ip) = counts.per_ip.get_mut(&ip) {
             *of_ip -= 1;
             if *of_ip == 0 {
@@ -186,14 +213,14 @@ impl Net {
     ) {
         // An IPv4 client of a socket for both protocols is the same as of one for IPv4.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        if let Err(limit) = self.admission.enter(peer.ip()) {
+        if let Err(limit) = self.admission.enter(peer.ip(), listener) {
             self.counters.accepts_refused.add(1);
             hint::refused(peer, &limit);
             return;
         }
         let Ok(socket) = AnySocket::accepted(socket, encryption.map(|encryption| &*encryption.keys)) else {
             // Its settings were tried when they were read.
-            return self.admission.leave(peer.ip());
+            return self.admission.leave(peer.ip(), listener);
         };
         self.counters.accepts.add(1);
         let client = Client { peer, listener, moved: None, known: None };
@@ -205,7 +232,7 @@ impl Net {
         let Moving { socket, client, received } = moving;
         if self.is_draining() {
             self.counters.closed[Reason::Stopping as usize].add(1);
-            return self.admission.leave(client.peer.ip());
+            return self.admission.leave(client.peer.ip(), client.listener);
         }
         self.begin(AnySocket::adopt(socket), client, None, received, service);
     }
@@ -226,7 +253,7 @@ impl Net {
             let end = serve(conn.clone(), encryption, received, service).await;
             net.conns.borrow_mut().remove(conn.key.get());
             if end == End::Closed {
-                net.admission.leave(conn.client.peer.ip());
+                net.admission.leave(conn.client.peer.ip(), conn.client.listener);
             }
             net.gone.notify();
         })

@@ -11,7 +11,7 @@ use super::error::StartError;
 use crate::config::Refused;
 use crate::net::Encryption;
 use crate::runtime::{Clients, clock};
-use crate::tls::{Live, Look, Unusable, Watch, issuer_keys, on_change, watch};
+use crate::tls::{Live, Look, TlsPeers, Unusable, Watch, issuer_keys, on_change, watch};
 
 /// The least time between two questions to an issuer's server: strangers can bring tokens of unknown keys.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
@@ -35,12 +35,14 @@ pub(super) fn load(
         if let Some(tokens) = &own.tokens {
             looks.push(follow_issuer(&tokens.keys, index, clients).map_err(|e| refused(&listener.name, e))?);
         }
-        let keys = live(own.tls.as_ref(), &mut looks).map_err(|e| refused(&listener.name, e))?;
+        let keys =
+            live(own.tls.as_ref(), TlsPeers::Clients, &mut looks).map_err(|e| refused(&listener.name, e))?;
         listeners.push(keys.map(|keys| Encryption { keys, names: own.names.clone() }));
     }
-    let interbroker =
-        live(security.interbroker.as_ref(), &mut looks).map_err(|e| refused("interbroker", e))?;
-    let admin = live(security.admin.as_ref(), &mut looks).map_err(|e| refused("admin", e))?;
+    let interbroker = live(security.interbroker.as_ref(), TlsPeers::Brokers, &mut looks)
+        .map_err(|e| refused("interbroker", e))?;
+    let admin =
+        live(security.admin.as_ref(), TlsPeers::Clients, &mut looks).map_err(|e| refused("admin", e))?;
     for Exposure { port, lacks, advice } in exposures(settings) {
         tracing::warn!(port, "a port beyond this machine has no {lacks}; {advice}");
     }
@@ -48,8 +50,12 @@ pub(super) fn load(
     Ok((Keys { listeners, interbroker, admin }, watch))
 }
 
-fn live(settings: Option<&TlsSettings>, looks: &mut Vec<Look>) -> Result<Option<Arc<Live>>, Unusable> {
-    let keys = settings.map(Live::load).transpose()?.map(Arc::new);
+fn live(
+    settings: Option<&TlsSettings>,
+    peers: TlsPeers,
+    looks: &mut Vec<Look>,
+) -> Result<Option<Arc<Live>>, Unusable> {
+    let keys = settings.map(|settings| Live::load(settings, peers)).transpose()?.map(Arc::new);
     looks.extend(keys.clone().map(|keys| on_change(keys.sources(), move || keys.renew())));
     Ok(keys)
 }
@@ -57,8 +63,20 @@ fn live(settings: Option<&TlsSettings>, looks: &mut Vec<Look>) -> Result<Option<
 /// Has a listener trust an issuer's keys, now and as they change.
 fn follow_issuer(source: &KeySource, listener: usize, clients: &Arc<Clients>) -> Result<Look, Unusable> {
     let (from, trusting, clients) = (source.clone(), clients.clone(), clients.clone());
-    let renew = move || issuer_keys(&from).map(|keys| trusting.trust(listener, keys));
-    renew()?;
+    let (KeySource::File(name) | KeySource::Url { url: name, .. }) = source.clone();
+    let keys = issuer_keys(source)?;
+    if keys.is_empty() {
+        return Err(Unusable::Text(name, "it has no key that signs tokens".to_owned()));
+    }
+    clients.trust(listener, keys);
+    let renew = move || {
+        let keys = issuer_keys(&from)?;
+        if keys.is_empty() {
+            tracing::warn!(source = name, "the JWKS has no usable signing key; all tokens are rejected");
+        }
+        trusting.trust(listener, keys);
+        Ok(())
+    };
     let refresh = match source {
         KeySource::File(path) => return Ok(on_change(vec![path.clone()], renew)),
         KeySource::Url { refresh, .. } => *refresh,

@@ -286,6 +286,12 @@ pub(super) fn connection_limits(settings: &BrokerSettings, descriptors: Descript
     Limits {
         total: settings.connections_max as usize,
         per_ip: settings.connections_per_ip_max as usize,
+        per_ip_overrides: settings.connections_per_ip_overrides.clone(),
+        per_listener: settings
+            .listeners
+            .iter()
+            .map(|listener| settings.connections_per_listener.get(&listener.name))
+            .collect(),
         descriptors: descriptors.connections,
     }
 }

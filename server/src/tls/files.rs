@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use auth::keys::{FILE_BYTES_MAX, KeyError, certificates, identities, revocations};
+use auth::keys::{FILE_BYTES_MAX, Identity, KeyError, certificates, identities, revocations};
+use auth::own_certificate::CertificateDefect;
 use auth::rustls::pki_types::CertificateDer;
 use auth::rustls::{ClientConfig, ServerConfig};
 use auth::tls::{ClientAuth, ClientSide, ServerSide, TlsError};
@@ -20,6 +21,8 @@ pub enum Unusable {
     Keys(String, KeyError),
     #[error("{0}: {1}")]
     Text(String, String),
+    #[error("{0}: {1}")]
+    Certificate(String, CertificateDefect),
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
@@ -31,14 +34,20 @@ pub(super) fn read(path: &str) -> Result<Vec<u8>, Unusable> {
     Ok(bytes)
 }
 
+/// A store's name in messages.
+pub(super) fn name(store: &Store) -> String {
+    match store {
+        Store::File { path, .. } => path.clone(),
+        Store::Text(_) => "the PEM text in the settings".to_owned(),
+    }
+}
+
 fn contents(store: &Store) -> Result<(String, Vec<u8>, Option<&str>), Unusable> {
     match store {
         Store::File { path, password } => {
-            Ok((path.clone(), read(path)?, password.as_ref().map(|Hidden(password)| password.as_str())))
+            Ok((name(store), read(path)?, password.as_ref().map(|Hidden(password)| password.as_str())))
         }
-        Store::Text(Hidden(text)) => {
-            Ok(("the PEM text in the settings".to_owned(), text.clone().into(), None))
-        }
+        Store::Text(Hidden(text)) => Ok((name(store), text.clone().into(), None)),
     }
 }
 
@@ -50,32 +59,36 @@ pub(super) fn trusted(store: &Store) -> Result<Vec<CertificateDer<'static>>, Unu
 /// What connections are encrypted with.
 #[derive(Debug)]
 pub(super) struct Configs {
+    pub(super) identities: Vec<Identity>,
     pub(super) server: Arc<ServerConfig>,
     /// For dialling others of the same authority, where there is one.
     pub(super) client: Option<Arc<ClientConfig>>,
 }
 
-pub(super) fn configs(settings: &TlsSettings) -> Result<Configs, Unusable> {
+pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerSide, Unusable> {
     let (name, bytes, password) = contents(&settings.keys)?;
     let key_password = settings.key_password.as_ref().map(|Hidden(password)| password.as_str());
     let lists =
         |path: &String| revocations(&read(path)?).map_err(|error| Unusable::Keys(path.clone(), error));
-    let side = ServerSide {
+    Ok(ServerSide {
         identities: identities(&bytes, password, key_password)
             .map_err(|error| Unusable::Keys(name, error))?,
         client_auth: settings.client_auth,
         trusted: settings.trusted.as_ref().map(trusted).transpose()?.unwrap_or_default(),
         revoked: settings.revoked.as_ref().map(lists).transpose()?.unwrap_or_default(),
         ciphers: settings.ciphers.clone(),
-    };
+    })
+}
+
+pub(super) fn configs(side: ServerSide) -> Result<Configs, Unusable> {
     let server = side.build()?;
     let ServerSide { identities, trusted, revoked, ciphers, client_auth } = side;
     // The authority says who is a broker; which one it is, whatever its address, the greeting tells.
     let dialling =
-        ClientSide { identity: identities.into_iter().next(), trusted, checks_names: false, ciphers };
+        ClientSide { identity: identities.first().cloned(), trusted, checks_names: false, ciphers };
     let client =
         (client_auth == ClientAuth::Required).then(|| dialling.build_refusing(&revoked)).transpose()?;
-    Ok(Configs { server, client })
+    Ok(Configs { identities, server, client })
 }
 
 /// The files that it comes from.

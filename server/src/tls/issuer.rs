@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use auth::tls::Ciphers;
+use auth::rustls::pki_types::CertificateDer;
+use auth::tls::{Ciphers, is_anchor_for};
 use auth::token::KeySet;
 use engine::config::{KeySource, Store};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -18,7 +19,7 @@ const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// Reads or fetches them. It blocks.
 ///
 /// # Errors
-/// They cannot be had, or there are none.
+/// The document is unavailable or malformed.
 pub fn issuer_keys(source: &KeySource) -> Result<KeySet, Unusable> {
     let (name, bytes) = match source {
         KeySource::File(path) => (path, files::read(path)?),
@@ -27,9 +28,19 @@ pub fn issuer_keys(source: &KeySource) -> Result<KeySet, Unusable> {
     KeySet::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| Unusable::Text(name.clone(), why))
 }
 
+/// The trust anchors for the issuer's server. As in Kafka, a configured trust store replaces the system's CAs.
+fn anchors(url: &str, trusted: Option<&Store>) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+    let Some(store) = trusted else { return Ok(rustls_native_certs::load_native_certs().certs) };
+    let uri =
+        url.parse::<ureq::http::Uri>().map_err(|error| Unusable::Text(url.to_owned(), error.to_string()))?;
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let mut anchors = files::trusted(store)?;
+    anchors.retain(|certificate| is_anchor_for(certificate, host));
+    Ok(anchors)
+}
+
 fn fetch(url: &str, trusted: Option<&Store>) -> Result<Vec<u8>, Unusable> {
-    let mut roots = rustls_native_certs::load_native_certs().certs;
-    roots.extend(trusted.map(files::trusted).transpose()?.into_iter().flatten());
+    let roots = anchors(url, trusted)?;
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned())))
         .unversioned_rustls_crypto_provider(Ciphers::default().provider()?);
@@ -40,4 +51,27 @@ fn fetch(url: &str, trusted: Option<&Store>) -> Result<Vec<u8>, Unusable> {
     let bytes =
         answer.and_then(|mut answer| answer.body_mut().with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec());
     bytes.map_err(|error| Unusable::Text(url.to_owned(), error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    use auth::authority::Authority;
+    use engine::config::Hidden;
+
+    use super::*;
+
+    #[test]
+    fn a_trust_store_replaces_the_system_cas_and_its_client_certificates_are_no_anchors() {
+        let (ca, valid) = (Authority::new("ca").unwrap(), UNIX_EPOCH..UNIX_EPOCH);
+        let entries = [
+            ca.certificate_pem(&valid).unwrap(),
+            ca.issue_pem("issuer", &["localhost".to_owned()], &valid).unwrap(),
+            ca.issue_pem("alice", &[], &valid).unwrap(),
+        ];
+        let store = Store::Text(Hidden(entries.concat()));
+        let anchors = anchors("https://localhost/keys", Some(&store)).unwrap();
+        assert!(anchors == files::trusted(&store).unwrap()[..2], "{} anchors", anchors.len());
+    }
 }

@@ -9,7 +9,11 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use auth::keys::Identity;
+use auth::own_certificate::{CertificateDefect, check_for_brokers, check_for_clients};
+use auth::rustls::pki_types::UnixTime;
 use auth::rustls::{ClientConfig, ServerConfig};
+use auth::tls::ServerSide;
 use engine::config::TlsSettings;
 
 use super::files::{self, Unusable};
@@ -17,10 +21,37 @@ use super::files::{self, Unusable};
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// The peers of a TLS port, which determine how its certificate is checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TlsPeers {
+    /// Kafka or HTTP clients.
+    Clients,
+    /// Other brokers, which this broker also dials with the same certificate.
+    Brokers,
+}
+
+impl TlsPeers {
+    /// The identities that these peers would reject, each with the reason.
+    fn rejected(self, side: &ServerSide) -> Vec<(&Identity, CertificateDefect)> {
+        let (identities, now) = (side.identities.iter(), UnixTime::now());
+        match self {
+            TlsPeers::Clients => {
+                identities.filter_map(|own| Some((own, check_for_clients(own, now).err()?))).collect()
+            }
+            // A broker dials with its first identity.
+            TlsPeers::Brokers => identities
+                .take(1)
+                .filter_map(|own| Some((own, check_for_brokers(own, side, now).err()?)))
+                .collect(),
+        }
+    }
+}
+
 /// What new connections are encrypted with.
 #[derive(Debug)]
 pub struct Live {
     settings: TlsSettings,
+    peers: TlsPeers,
     current: Mutex<files::Configs>,
 }
 
@@ -28,9 +59,18 @@ impl Live {
     /// Reads the files.
     ///
     /// # Errors
-    /// One of them is of no use.
-    pub fn load(settings: &TlsSettings) -> Result<Live, Unusable> {
-        Ok(Live { settings: settings.clone(), current: Mutex::new(files::configs(settings)?) })
+    /// A file is unusable, or other brokers would reject the certificate.
+    pub fn load(settings: &TlsSettings, peers: TlsPeers) -> Result<Live, Unusable> {
+        let side = files::read_stores(settings)?;
+        for (_, defect) in peers.rejected(&side) {
+            let error = Unusable::Certificate(files::name(&settings.keys), defect);
+            if peers == TlsPeers::Brokers {
+                return Err(error);
+            }
+            // As in Kafka, one listener's certificate does not keep the other listeners from starting.
+            tracing::warn!(%error, "clients will reject this broker's certificate");
+        }
+        Ok(Live { settings: settings.clone(), peers, current: Mutex::new(files::configs(side)?) })
     }
 
     /// What the next connection gets.
@@ -53,7 +93,8 @@ impl Live {
         files::sources(&self.settings)
     }
 
-    /// Reads them again. What cannot be used changes nothing.
+    /// Reads them again. An unreadable file changes nothing. If peers would reject a new certificate, the previous one stays in
+    /// use, but the trust store and the revocation lists are still updated.
     ///
     /// # Errors
     /// One of them is of no use.
@@ -61,9 +102,23 @@ impl Live {
     /// # Panics
     /// Never: no holder of the lock panics.
     pub fn renew(&self) -> Result<(), Unusable> {
-        let renewed = files::configs(&self.settings)?;
+        let mut side = files::read_stores(&self.settings)?;
+        let previous = self.current.lock().expect("no holder panics").identities.clone();
+        let mut result = Ok(());
+        for (identity, defect) in self.peers.rejected(&side) {
+            let error = Unusable::Certificate(files::name(&self.settings.keys), defect);
+            if previous.iter().any(|old| old.chain == identity.chain) {
+                tracing::warn!(%error, "peers will reject the certificate in use");
+            } else {
+                result = Err(error);
+            }
+        }
+        if result.is_err() {
+            side.identities = previous;
+        }
+        let renewed = files::configs(side)?;
         *self.current.lock().expect("no holder panics") = renewed;
-        Ok(())
+        result
     }
 }
 
@@ -73,13 +128,19 @@ pub type Look = Box<dyn FnMut() + Send>;
 /// Calls `renew` when one of these files has changed.
 pub fn on_change(sources: Vec<String>, renew: impl Fn() -> Result<(), Unusable> + Send + 'static) -> Look {
     let mut seen = stamps(&sources);
+    // A fresh certificate from a CA whose clock is ahead becomes valid without another change to its file.
+    let mut awaits_validity = false;
     Box::new(move || {
-        if std::mem::replace(&mut seen, stamps(&sources)) == seen {
+        let has_changed = std::mem::replace(&mut seen, stamps(&sources)) != seen;
+        if !has_changed && !awaits_validity {
             return;
         }
-        match renew() {
+        let result = renew();
+        awaits_validity = matches!(result, Err(Unusable::Certificate(_, CertificateDefect::NotValidYet)));
+        match result {
             Ok(()) => tracing::info!(files = sources.join(", "), "read again: new connections use it"),
-            Err(error) => tracing::error!(%error, "not read again: what was there before holds"),
+            Err(_) if awaits_validity && !has_changed => {}
+            Err(error) => tracing::error!(%error, "reload failed; the previous contents stay in use"),
         }
     })
 }

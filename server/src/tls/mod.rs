@@ -14,5 +14,5 @@ mod session;
 
 pub use files::Unusable;
 pub use issuer::issuer_keys;
-pub use live::{Live, Look, Watch, on_change, watch};
+pub use live::{Live, Look, TlsPeers, Watch, on_change, watch};
 pub use session::Session;

@@ -363,6 +363,31 @@ fn an_unknown_name_that_is_unset_takes_nothing_with_it_and_a_broker_keeps_one_th
 }
 
 #[test]
+fn an_override_replaces_the_connection_limit_of_its_address() {
+    const OVERRIDES: &str = "max.connections.per.ip.overrides";
+    let broker = Broker::start(&["max.connections.per.ip=1", &format!("{OVERRIDES}=localhost:9")]);
+    let [_first, mut client] = [broker.client(), broker.client()];
+    assert_eq!(set(&mut client, THIS, "max.connections.per.ip", "9").0, ErrorCode::None);
+    assert_eq!(set(&mut client, THIS, OVERRIDES, "host.example:0").0, ErrorCode::InvalidConfig);
+    assert_eq!(set(&mut client, THIS, OVERRIDES, "host.example:99,[::1]:5,127.0.0.1:0").0, ErrorCode::None);
+    assert!(broker.client().is_closed());
+}
+
+#[test]
+fn a_listener_has_its_own_connection_limit() {
+    const LIMIT: &str = "listener.name.plaintext.max.connections";
+    let broker = Broker::start(&[&format!("{LIMIT}=1")]);
+    let mut client = broker.client();
+    assert_eq!(client.metadata_of("t").0, ErrorCode::None);
+    assert!(broker.client().is_closed());
+    assert_eq!(set(&mut client, THIS, LIMIT, "2").0, ErrorCode::None);
+    assert_eq!(broker.client().metadata_of("t").0, ErrorCode::None);
+    crate::harness::until("a closed connection no longer counts", || {
+        broker.client().try_call(3, &wire::api_versions::Request::default()).is_ok()
+    });
+}
+
+#[test]
 fn the_limit_of_connections_can_be_altered_while_they_are_open() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();

@@ -61,21 +61,24 @@ fn brokers_of_one_authority_replicate_and_audit_and_no_other_gets_in() {
     let keys = certs(dir.path());
     let admin = first_user(&keys);
     let voters = [1, 2, 3].map(|id| format!("{id}@127.0.0.1:{}", between[id - 1])).join(",");
-    let start = |id: usize, own: &str| {
+    let start = |id: usize, own: &str, trusted: &str| {
         let mut settings = clients_log_in(&keys);
         settings.extend([
             format!("interbroker.listen={}", between[id - 1]),
             format!("controller.quorum.voters={voters}"),
             format!("interbroker.ssl.keystore.location={keys}/{own}"),
-            format!("interbroker.ssl.truststore.location={keys}/interbroker-ca.pem"),
+            format!("interbroker.ssl.truststore.location={keys}/{trusted}"),
             "ringlog.audit.topic=audit".to_owned(),
         ]);
         Broker::start_with(dir.path(), id, listen[id - 1], &settings)
     };
-    let mut brokers = [1, 2, 3].map(|id| start(id, "127.0.0.1-interbroker.pem"));
+    let mut brokers = [1, 2, 3].map(|id| start(id, "127.0.0.1-interbroker.pem", "interbroker-ca.pem"));
     brokers.iter().for_each(|broker| broker.until_said("ready BROKERS=", 1));
-    let stranger = start(4, "ops-client.pem");
-    until("a client's certificate is refused", || {
+    // The stranger must trust its own CA, or it would not start.
+    let both = ["ca.pem", "interbroker-ca.pem"].map(|name| std::fs::read(dir.path().join(name)).unwrap());
+    std::fs::write(dir.path().join("both.pem"), both.concat()).unwrap();
+    let stranger = start(4, "127.0.0.1.pem", "both.pem");
+    until("a certificate of the clients' CA is refused", || {
         brokers.iter().any(|broker| broker.said("UnknownIssuer") > 0)
     });
     assert_eq!(stranger.said("ready BROKERS="), 0);

@@ -6,11 +6,12 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa,
     KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
 };
-use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::pki_types::{PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use crate::keys::{Identity, KeyError, certificates, identities, revocations};
+use crate::own_certificate::{CertificateDefect, check_for_brokers};
 use crate::subject::{MappingRules, distinguished_name};
 use crate::tls::{Ciphers, ClientAuth, ClientSide, ServerSide};
 
@@ -77,6 +78,33 @@ fn mapping_rules_are_kafkas() {
     for wrong in ["CN=(.*)", "RULE:CN=(.*", "RULE:(/a/", "DEFAULT DEFAULT"] {
         assert!(MappingRules::parse(wrong).is_err(), "{wrong}");
     }
+}
+
+#[test]
+fn mapping_rules_use_javas_regex_syntax() {
+    for (pattern, accepted, principal, rejected) in [
+        (r"([\w-.]+)", "a-b.c", "a-b.c", "a+b"),
+        (r"(\w+)", "a_1", "a_1", "é"),
+        (r"(?U)(\w+).?", "éé", "éé", "+"),
+        (r"(\p{Alnum}+)", "a1", "a1", "é"),
+        (r"([^\P{Lower}\d]+)-\p{L}", "ab-é", "ab", "aB-é"),
+        (r"(?!admin)(.*)", "alice", "alice", "admin2"),
+        (r"(.*)(?<!-test)", "app", "app", "app-test"),
+        (r"(.*)\Q.a\E", "x.a", "x", "x-a"),
+        (r"\<(.*)\\Q\/", r"<a\Q/", "a", r"a\Q/"),
+    ] {
+        let rules = MappingRules::parse(&format!("RULE:^CN={pattern}$/$1/")).unwrap();
+        assert_eq!(rules.apply(&format!("CN={accepted}")).as_deref(), Some(principal), "{pattern}");
+        assert_eq!(rules.apply(&format!("CN={rejected}")), None, "{pattern}");
+    }
+    assert_eq!(MappingRules::parse(r"RULE:CN=(.*)/$1\$x/").unwrap().apply("CN=a").unwrap(), "a$x");
+}
+
+#[test]
+fn a_rule_that_reaches_the_backtracking_limit_rejects_the_client() {
+    let rules = MappingRules::parse(r"RULE:CN=(a|aa)*\1(?=b)./$1/,DEFAULT").unwrap();
+    assert_eq!(rules.apply("CN=aaa").as_deref(), Some("CN=aaa"));
+    assert_eq!(rules.apply(&format!("CN={}", "a".repeat(64))), None);
 }
 
 /// An authority, and who it speaks for.
@@ -316,4 +344,68 @@ fn versions_and_cipher_suites_are_chosen_by_their_names() {
     let error = server(with(&[], &["NONE"])).build().unwrap_err().to_string();
     assert!(error.contains("TLS_AES_128_GCM_SHA256"), "{error}");
     let _: Arc<ServerConfig> = server(Ciphers::default()).build().unwrap();
+}
+
+/// With `trusted` as the whole trust store: whether `shown` is accepted from a client, and from a broker.
+fn is_accepted(shown: &Identity, trusted: &Identity) -> [bool; 2] {
+    let world = World::new();
+    let checking = ServerSide {
+        identities: vec![world.signs("broker", |_| {})],
+        client_auth: ClientAuth::Required,
+        trusted: trusted.chain.clone(),
+        ..ServerSide::default()
+    };
+    let showing = ServerSide { identities: vec![shown.clone()], ..ServerSide::default() };
+    let client = ClientSide { trusted: trusted.chain.clone(), checks_names: false, ..world.client(None) };
+    [
+        meet(&checking, &world.client(Some(shown.clone())), "broker").is_ok(),
+        meet(&showing, &client, "broker").is_ok(),
+    ]
+}
+
+#[test]
+fn a_trusted_certificate_vouches_for_others_only_if_it_is_a_ca() {
+    let ca = || IsCa::Ca(BasicConstraints::Unconstrained);
+    for (is_ca, key_usages, vouches) in [
+        (IsCa::ExplicitNoCa, vec![], false),
+        (IsCa::NoCa, vec![], false),
+        (ca(), vec![KeyUsagePurpose::DigitalSignature], false),
+        (ca(), vec![], true),
+    ] {
+        let mut params = CertificateParams::new(vec!["alice".to_owned()]).unwrap();
+        (params.is_ca, params.key_usages) = (is_ca, key_usages);
+        let key = KeyPair::generate().unwrap();
+        let alice = identity(&params.self_signed(&key).unwrap(), &key);
+        let admin =
+            World { authority: CertifiedIssuer::self_signed(params, key).unwrap() }.signs("admin", |_| {});
+        assert_eq!(is_accepted(&alice, &alice), [true; 2]);
+        assert_eq!(is_accepted(&admin, &alice), [vouches; 2]);
+    }
+}
+
+#[test]
+fn a_trusted_version_one_certificate_vouches_for_others_only_if_it_is_a_root() {
+    let [root, leaf, forged] = ["root", "signed-by-root", "signed-by-leaf"]
+        .map(|name| identities(&of_version_one(name), None, None).unwrap().remove(0));
+    assert_eq!(is_accepted(&leaf, &root), [true; 2]);
+    assert_eq!(is_accepted(&leaf, &leaf), [true; 2]);
+    assert_eq!(is_accepted(&forged, &leaf), [false; 2]);
+}
+
+#[test]
+fn an_interbroker_certificate_must_allow_both_tls_roles() {
+    use rcgen::ExtendedKeyUsagePurpose as Usage;
+    let world = World::new();
+    let side = ServerSide { trusted: world.trusted(), ..ServerSide::default() };
+    let check = |usages| {
+        check_for_brokers(
+            &world.signs("broker", |params| params.extended_key_usages = usages),
+            &side,
+            UnixTime::now(),
+        )
+    };
+    assert_eq!(check(vec![Usage::ServerAuth]), Err(CertificateDefect::Usage));
+    assert_eq!(check(vec![Usage::ClientAuth]), Err(CertificateDefect::Usage));
+    assert_eq!(check(vec![Usage::ServerAuth, Usage::ClientAuth]), Ok(()));
+    assert_eq!(check(Vec::new()), Ok(()));
 }

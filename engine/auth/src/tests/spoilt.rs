@@ -103,7 +103,7 @@ proptest! {
     #[test]
     fn a_list_of_revocations_that_cannot_be_read_lets_nobody_in(edits in edits()) {
         let algorithms = Ciphers::default().provider().unwrap().signature_verification_algorithms;
-        let own = VersionOne::read(&certificates(&of_version_one("rsa"), None).unwrap()[0]).unwrap();
+        let own = crate::certificate::parse(&certificates(&of_version_one("rsa"), None).unwrap()[0]).unwrap();
         let _ = revocations(&spoil(&of_version_one("revoked"), &edits));
         let sound = revocations(&of_version_one("revoked")).unwrap().remove(0);
         let Ok(lists) = revocations(&spoil(&sound, &edits)) else { return Ok(()) };
@@ -148,8 +148,8 @@ proptest! {
         let entry = r#"a.PlainLoginModule required /* why */ username="ad\"min" user_bob='x;y' n=1;"#;
         let file = spoil_text(&format!("Other {{ b.Module optional; }};\n// note\nKafkaServer {{ {entry} }};"), &edits);
         let _ = LoginModule::parse(&spoil_text(entry, &edits));
-        if let Ok(Some(found)) = LoginModule::in_file(&file, "KafkaServer", "PlainLoginModule") {
-            prop_assert!(LoginModule::parse(found).is_ok(), "{}", found);
+        for module in LoginModule::sections(&file).into_iter().flatten().flat_map(|(_, modules)| modules) {
+            prop_assert_eq!(LoginModule::parse(&module.to_setting()), Ok(module));
         }
     }
 

@@ -90,3 +90,31 @@ fn the_message_around_a_token() {
         assert_eq!(of_message(wrong.as_bytes()), Err(TokenError::Malformed), "{wrong}");
     }
 }
+
+fn verify_signature(issuer: &Issuer, algorithm: &str, keys: &str) -> Result<(), TokenError> {
+    let rules =
+        Rules { issuer: None, audiences: Vec::new(), skew_seconds: 0, subject_claim: "sub".to_owned() };
+    let token = issuer
+        .issue(&format!(r#"{{"alg":"{algorithm}"}}"#), r#"{"sub":"a","aud":"any","iat":1,"exp":1800000060}"#);
+    verify(&token, &KeySet::parse(keys).unwrap(), &rules, NOW_MS).map(drop)
+}
+
+#[test]
+fn a_key_set_without_usable_keys_is_valid_and_rejects_every_token() {
+    for keys in [r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#] {
+        assert_eq!(verify_signature(&Issuer::new(), "ES256", keys), Err(TokenError::UnknownKey));
+    }
+    assert!(KeySet::parse(r#"{"error":"unavailable"}"#).is_err());
+}
+
+#[test]
+fn es512_tokens_are_verified() {
+    let [issuer, other] = [(); 2].map(|()| Issuer {
+        key: EcdsaKeyPair::generate(&aws_lc_rs::signature::ECDSA_P521_SHA512_FIXED_SIGNING).unwrap(),
+        ..Issuer::new()
+    });
+    let [x, y] = [1..67, 67..133].map(|part| URL_SAFE_NO_PAD.encode(&issuer.key.public_key().as_ref()[part]));
+    let keys = format!(r#"{{"keys":[{{"kty":"EC","crv":"P-521","x":"{x}","y":"{y}"}}]}}"#);
+    assert_eq!(verify_signature(&issuer, "ES512", &keys), Ok(()));
+    assert_eq!(verify_signature(&other, "ES512", &keys), Err(TokenError::Signature));
+}

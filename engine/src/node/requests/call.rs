@@ -141,6 +141,9 @@ pub(crate) enum Refused {
     /// A client that has not logged in asks for something else.
     #[error("a request of a client that has not logged in")]
     Stranger,
+    /// A request before authentication exceeds the listener's limit.
+    #[error("a request before authentication exceeds sasl.server.max.receive.size ({0} bytes)")]
+    LoginTooLarge(usize),
     /// A login failed, and the client was told why.
     #[error("the login failed")]
     Login,
@@ -161,7 +164,10 @@ impl Refused {
     pub(super) fn reason(self) -> Reason {
         match self {
             Refused::Malformed(DecodeError::ApiKey(_) | DecodeError::Version { .. }) => Reason::Unsupported,
-            Refused::Malformed(_) | Refused::Replica | Refused::TooMany { .. } => Reason::BadRequest,
+            Refused::Malformed(_)
+            | Refused::Replica
+            | Refused::TooMany { .. }
+            | Refused::LoginTooLarge(_) => Reason::BadRequest,
             Refused::Silent => Reason::SilentError,
             Refused::Stranger | Refused::Login => Reason::Login,
         }

@@ -65,6 +65,12 @@ impl<R: Runtime> Handler<R> {
         out: &Rc<Outbox<Piece<R>>>,
     ) -> Result<Handled, Refused> {
         let core = &self.core;
+        if self.is_stranger(session)
+            && let Some(bytes_max) = core.node.settings.security.listeners[session.listener].login_bytes_max
+            && frame.len() > bytes_max
+        {
+            return Err(Refused::LoginTooLarge(bytes_max));
+        }
         if session.login.as_ref().is_some_and(|login| login.is_raw()) {
             return Box::pin(sasl_authenticate::serve_raw(core, session, frame, out))
                 .await

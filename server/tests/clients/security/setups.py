@@ -74,6 +74,8 @@ def renewed_files():
         until("the new certificate is shown", lambda: shown_name(broker) == "second")
         until("the new key of tokens counts", lambda: takes_token(broker, "next"))
         assert not takes_token(broker, "issuer"), "a key that was taken out still signs tokens"
+        written("jwks.json", keys.key_set())
+        until("the last key is withdrawn", lambda: not takes_token(broker, "next"))
         assert before.ask("Metadata", 12)["Brokers"], "a connection from before is not served"
 
 

@@ -38,6 +38,8 @@ impl Secured {
              sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,OAUTHBEARER
              sasl.jaas.config=PlainLoginModule required user_admin=\"{PASSWORD}\";
              sasl.oauthbearer.jwks.endpoint.url=file://{at}/jwks
+             sasl.oauthbearer.expected.issuer=issuer
+             sasl.oauthbearer.expected.audience=brokers
              connection.failed.authentication.delay.ms=0"
         );
         let set: Vec<&str> = set.lines().map(str::trim).chain(more.iter().copied()).collect();
@@ -79,7 +81,7 @@ fn issue() -> (String, String) {
     let keys = json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": "one", "x": x, "y": y}]});
     let parts = [
         json!({"alg": "ES256", "kid": "one"}),
-        json!({"sub": "service", "iat": 1, "exp": 4_000_000_000_u64}),
+        json!({"sub": "service", "iss": "issuer", "aud": "brokers", "iat": 1, "exp": 4_000_000_000_u64}),
     ];
     let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = URL_SAFE_NO_PAD.encode(key.sign(&random, signed.as_bytes()).unwrap());

@@ -1,0 +1,82 @@
+//! Verifies a broker's own certificate before use. Otherwise only its peers would log why their handshakes fail.
+
+use std::net::Ipv4Addr;
+
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{CertificateError, Error};
+
+use crate::certificate::{allows_server_auth, check_validity, is_ca, is_self_issued, parse};
+use crate::keys::Identity;
+use crate::tls::{ServerSide, TlsError, server_verifier};
+use crate::trust::Brokers;
+
+/// Why peers would reject a certificate.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum CertificateDefect {
+    #[error("the certificate has expired: renew it")]
+    Expired,
+    #[error("the certificate is not valid yet: check the clock")]
+    NotValidYet,
+    #[error(
+        "the certificate's extendedKeyUsage must include serverAuth, and between brokers also clientAuth"
+    )]
+    Usage,
+    #[error(
+        "the certificate was not issued by a CA in the trust store: add its CA, or the intermediate certificates"
+    )]
+    UnknownIssuer,
+    #[error("the certificate fails verification: {0}")]
+    Other(String),
+    #[error(transparent)]
+    Settings(#[from] TlsError),
+}
+
+impl From<Error> for CertificateDefect {
+    fn from(error: Error) -> Self {
+        use CertificateError as E;
+        let Error::InvalidCertificate(error) = error else { return Self::Other(error.to_string()) };
+        match error {
+            E::Expired | E::ExpiredContext { .. } => Self::Expired,
+            E::NotValidYet | E::NotValidYetContext { .. } => Self::NotValidYet,
+            E::InvalidPurpose | E::InvalidPurposeContext { .. } => Self::Usage,
+            E::UnknownIssuer => Self::UnknownIssuer,
+            other => Self::Other(other.to_string()),
+        }
+    }
+}
+
+/// Checks a certificate that is shown to clients. Their trust stores are unknown, so its issuer is not checked.
+///
+/// # Errors
+/// The certificate is outside its validity period or is not for servers.
+pub fn check_for_clients(identity: &Identity, now: UnixTime) -> Result<(), CertificateDefect> {
+    let certificate = parse(identity.chain.first().ok_or(Error::NoCertificatesPresented)?)?;
+    check_validity(&certificate, now)?;
+    if allows_server_auth(&certificate) { Ok(()) } else { Err(CertificateDefect::Usage) }
+}
+
+/// Checks a certificate in both TLS roles, as a broker with the same trust store would.
+///
+/// # Errors
+/// Such a broker would reject it.
+pub fn check_for_brokers(
+    identity: &Identity,
+    side: &ServerSide,
+    now: UnixTime,
+) -> Result<(), CertificateDefect> {
+    let (own, intermediates) = identity.chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    let certificate = parse(own)?;
+    // Brokers that trust each other's certificates individually need not list their own.
+    if is_self_issued(&certificate) || !side.trusted.iter().any(is_ca) {
+        return Ok(check_validity(&certificate, now)?);
+    }
+    let provider = side.ciphers.provider()?;
+    side.client_verifier(&provider)?.verify_client_cert(own, intermediates, now)?;
+    let verifier =
+        Brokers { checks_names: false, ..server_verifier(&side.trusted, &side.revoked, &provider)? };
+    verifier.verify_server_cert(own, intermediates, &ServerName::from(Ipv4Addr::UNSPECIFIED), &[], now)?;
+    Ok(())
+}

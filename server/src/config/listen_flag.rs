@@ -1,0 +1,50 @@
+//! Keeps `--listen` from silently removing the authentication or encryption of the configured listeners.
+
+use engine::config::{BrokerSettings, Layer, Origin, listener_protocol};
+
+use super::Refused;
+
+/// Refuses a bare address that is less protected than a listener it replaces. An address with a listener name is a deliberate
+/// choice, and only yields a warning.
+pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<String>, Refused> {
+    let mut values =
+        layers.iter().rev().filter_map(|layer| Some((layer.origin, layer.values.get("listeners")?)));
+    let (Some((Origin::Flag, flag)), Some((_, configured))) = (values.next(), values.next()) else {
+        return Ok(None);
+    };
+    let setting = |name| broker.given(name).map(|given| given.value).unwrap_or_default();
+    let (map, controllers) =
+        (setting("listener.security.protocol.map"), setting("controller.listener.names"));
+    let is_controller =
+        |name: &str| items(&controllers).any(|controller| controller.eq_ignore_ascii_case(name));
+    let mut warning = None;
+    for old in items(configured).map(listener_name).filter(|old| !is_controller(old)) {
+        if broker.listeners.iter().any(|kept| kept.name.eq_ignore_ascii_case(old)) {
+            continue;
+        }
+        for new in items(flag).filter(|new| !is_controller(listener_name(new))) {
+            let [before, after] =
+                [old, listener_name(new)].map(|name| listener_protocol(&map, name).unwrap_or_default());
+            if (before.has_logins() && !after.has_logins())
+                || (before.is_encrypted() && !after.is_encrypted())
+            {
+                let problem = format!("--listen {new} replaces the listener {old} and drops its SASL or TLS");
+                if !new.contains("://") {
+                    return Err(Refused(format!(
+                        "{problem}: write --listen {old}://HOST:PORT to keep it, or --listen PLAINTEXT://HOST:PORT to drop it"
+                    )));
+                }
+                warning = Some(problem);
+            }
+        }
+    }
+    Ok(warning)
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn listener_name(address: &str) -> &str {
+    address.split_once("://").map_or("PLAINTEXT", |(name, _)| name)
+}
