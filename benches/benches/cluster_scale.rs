@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use engine::base::NodeId;
 use engine::config::BrokerSettings;
 use engine::controller::{
-    Context, CreateTopic, create_topics, elect_records, fence_records, finish_moves, prefer_records,
+    Context, CreateTopic, create_topics, fence_records, finish_moves, pending_elections, prefer_records,
     raise_replication,
 };
 use engine::metadata::storage::{decode_snapshot, encode_snapshot};
@@ -63,7 +63,7 @@ fn metadata_alone(shape: Shape) {
     let context = || Context { image, settings: &settings, cores: CORES };
     time("looks for moves, elections and preferred leaders, and there are none", || {
         let raised = raise_replication(context(), "__consumer_offsets", 3);
-        (finish_moves(context()), raised, elect_records(image, |_| true), prefer_records(image, |_| true))
+        (finish_moves(context()), raised, pending_elections(image, |_| true), prefer_records(image, |_| true))
     });
     let topic = [CreateTopic { partitions: 100, replication_factor: 3, ..CreateTopic::with_defaults("new") }];
     time("a topic of 100 partitions is placed", || create_topics(context(), &topic, true, Uuid::nil));

@@ -141,6 +141,8 @@ bugs! {
     ForgetUnclean,
     /// What readers have seen keeps a log from being cut also after an unclean election.
     KeepShown,
+    /// A restarted replica leads without a comparison of logs, and followers ignore their stored high watermark.
+    TrustRestartedReplica,
     /// A coordinator loads what a new leader shows already.
     LoadUnsettled,
     /// A segment that came file to file is adopted without what it did to producers.

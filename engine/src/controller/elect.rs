@@ -23,6 +23,10 @@ pub fn elect_preferred(cx: Context<'_>, requests: &[(Arc<str>, i32)]) -> Decisio
             let message = format!("broker {} is not there, or not in sync", preferred.0);
             return Err(Refused::new(Why::PreferredLeaderNotAvailable, message));
         }
+        if leader.is_none() {
+            let message = "the partition is leaderless until the logs of its replicas have been compared";
+            return Err(Refused::new(Why::PreferredLeaderNotAvailable, message));
+        }
         if records.len() >= PARTITIONS_PER_REQUEST_MAX {
             let message = format!("more than {PARTITIONS_PER_REQUEST_MAX} partitions in one request");
             return Err(Refused::new(Why::PolicyViolation, message));

@@ -5,9 +5,28 @@
 //! know it.
 
 use crate::base::NodeId;
-use crate::metadata::{Image, MetadataRecord};
+use crate::metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord};
 
-const FEATURE: &str = "ringlog.metadata.version";
+/// The latest metadata version that this build reads.
+pub const METADATA_VERSION_MAX: u8 = ELR_LEVEL;
+
+/// The cluster's metadata version.
+#[must_use]
+pub fn metadata_version(image: &Image) -> u16 {
+    image.feature(METADATA_VERSION).unwrap_or(1)
+}
+
+pub(super) fn has_elr(image: &Image) -> bool {
+    metadata_version(image) >= ELR_LEVEL.into()
+}
+
+/// The record that raises the metadata version to `level`, if it is lower. [`raise_level`] checks that all brokers support it.
+#[must_use]
+pub fn upgrade_record(image: &Image, level: u8) -> Option<MetadataRecord> {
+    let level = u16::from(level);
+    (level > metadata_version(image))
+        .then(|| MetadataRecord::FeatureSet { name: METADATA_VERSION.to_owned(), level })
+}
 
 /// What has to be written before these records. `level_of` is the newest [level](MetadataRecord::level) that a broker reads,
 /// `None` of one that is away.
@@ -20,12 +39,10 @@ pub fn raise_level(
     level_of: impl Fn(NodeId) -> Option<u8>,
 ) -> Result<Option<MetadataRecord>, NodeId> {
     let needed = records.iter().map(MetadataRecord::level).max().unwrap_or(1);
-    if u16::from(needed) <= image.feature(FEATURE).unwrap_or(1) {
-        return Ok(None);
-    }
+    let Some(raised) = upgrade_record(image, needed) else { return Ok(None) };
     match image.brokers().find(|(node, _)| level_of(*node) < Some(needed)) {
         Some((node, _)) => Err(node),
-        None => Ok(Some(MetadataRecord::FeatureSet { name: FEATURE.to_owned(), level: needed.into() })),
+        None => Ok((!records.contains(&raised)).then_some(raised)),
     }
 }
 
@@ -47,5 +64,8 @@ mod tests {
         let raised = raise_level(&image, &new, |_| Some(2)).unwrap().unwrap();
         image.apply(&raised).unwrap();
         assert_eq!(raise_level(&image, &new, |_| None), Ok(None));
+        let upgrade = [upgrade_record(&image, METADATA_VERSION_MAX).unwrap()];
+        assert_eq!(raise_level(&image, &upgrade, |_| Some(3)), Err(NodeId(2)));
+        assert_eq!(raise_level(&image, &upgrade, |_| Some(METADATA_VERSION_MAX)), Ok(None));
     }
 }

@@ -3,25 +3,28 @@
 //! | when | what happens to a partition |
 //! |---|---|
 //! | a broker is fenced | one of the in-sync replicas that are there leads, and it is in sync no more; where none is there it stays in sync, for it has all that was acknowledged, and nobody leads |
-//! | a broker begins a life before its last one was fenced | it stays in sync, for all that it acknowledged is flushed, and what it led nobody leads for a moment |
-//! | a broker begins a life, fenced or not, and may lack records: its topic does not flush and it did not stop cleanly, or its journal was damaged | it is out of sync, unless no other replica is in sync |
+//! | a broker restarts | it leaves the ISR if another member is available; otherwise it stays, and the partition becomes leaderless |
+//! | a broker restarts and may have lost records | it also moves from the ISR or ELR to the last known ELR |
 //! | a broker comes back with another data directory | it is in sync with nothing: what only it had is lost, and such a partition has no leader before an unclean election. One that has no other replica begins anew, empty |
-//! | a broker is registered | it leads what nobody leads and it is in sync with |
-//! | nobody leads it, or a broker that is fenced, and an in-sync replica is there | that one leads; what may happen where none comes back is in `unclean` |
+//! | a broker registers | it leads the partitions of which it is the only replica |
 //! | the disk of a broker is slow | another in-sync replica leads, where one is well |
 //! | a preferred leader, the first of the replicas, is in sync again and has been there for a while | it leads, a few partitions at a time |
+//!
+//! While a partition has a leader, no ISR member has restarted since its log was last checked, so any of them can take over at
+//! once. A leaderless partition gives no such guarantee, and gets its leader from `longest_log` or `unclean`.
 //!
 //! Each change of a leader is a new leader epoch: none outlives a process. Any first part of the records is as valid as all,
 //! and where there are many, the caller asks again until there are none.
 
 use uuid::Uuid;
 
+use super::eligible::{demote, exclude};
 use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, Image, MetadataRecord, PartitionState};
 
 /// Partitions that one change moves: about 100 bytes each, and an append of the metadata log holds 4 MiB.
-const PARTITIONS_AT_ONCE: usize = 20_000;
+pub(super) const PARTITIONS_AT_ONCE: usize = 20_000;
 
 /// A broker in one life of its process.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,6 +51,7 @@ pub fn register_records(
     image: &Image,
     life: &Life,
     may_lack: impl Fn(PartitionKey) -> bool,
+    is_there: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
     let Life { cluster, node, broker, session, address, .. } = life;
     let is_known = image.broker(*node) == Some(broker) && image.address(*node) == Some(address);
@@ -55,7 +59,7 @@ pub fn register_records(
         Some(now) if now == session && is_known => return Vec::new(),
         Some(before) if before.incarnation != session.incarnation => {
             let is_exchanged = before.directory != session.directory;
-            let ended = end_life(image, *node, before, |key| is_exchanged || may_lack(key));
+            let ended = end_life(image, *node, before, |key| is_exchanged || may_lack(key), is_there);
             if !ended.is_empty() {
                 return ended;
             }
@@ -75,7 +79,8 @@ pub fn register_records(
     if image.address(*node) != Some(address) {
         records.push(MetadataRecord::BrokerAddress { node: *node, address: address.clone() });
     }
-    let waits = |old: &PartitionState| old.leader.is_none() && old.isr.contains(node);
+    let is_trusted = |old: &PartitionState| old.replicas.len() == 1 || planted(Bug::TrustRestartedReplica);
+    let waits = |old: &PartitionState| old.leader.is_none() && old.isr.contains(node) && is_trusted(old);
     let led = partitions(image).filter(|(_, old)| waits(old)).take(PARTITIONS_AT_ONCE);
     records.extend(led.map(|(key, old)| changed(key, old, old.isr.clone(), Some(*node))));
     if records.len() < PARTITIONS_AT_ONCE {
@@ -91,24 +96,64 @@ fn end_life(
     node: NodeId,
     session: &BrokerSession,
     may_lack: impl Fn(PartitionKey) -> bool,
+    is_there: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    let moved = partitions(image).filter_map(|(key, old)| {
-        let leaves = old.isr.len() > 1 && old.isr.contains(&node) && may_lack(key);
-        let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| !leaves || other != node).collect();
-        let leader = old.leader.filter(|&leader| leader != node);
-        (leaves || leader != old.leader).then(|| changed(key, old, isr, leader))
+    let moved = partitions(image).filter(|(_, old)| old.is_eligible(node)).filter_map(|(key, old)| {
+        let mut state = step_aside(image, old, node, &is_there);
+        if may_lack(key) {
+            demote(image, &mut state, node);
+        }
+        if_changed(key, old, state)
     });
     // Who was fenced meanwhile may be in sync still, where nobody else was there to lead.
     if session.is_fenced { moved.take(PARTITIONS_AT_ONCE).collect() } else { fenced(moved, node, session) }
 }
 
+/// The state in which `node` cannot become the leader until its log has been checked.
+fn step_aside(
+    image: &Image,
+    old: &PartitionState,
+    node: NodeId,
+    is_there: impl Fn(NodeId) -> bool,
+) -> PartitionState {
+    if !old.isr.contains(&node) {
+        return next_state(old, old.isr.clone(), old.leader);
+    }
+    let Some(next) = successor(image, old, node, is_there) else {
+        // Leaving the ISR would make the partition depend on brokers that may never return.
+        return next_state(old, old.isr.clone(), None);
+    };
+    let isr = old.isr.iter().copied().filter(|&other| other != node).collect();
+    next_state(old, isr, old.leader.filter(|&leader| leader != node).or(Some(next)))
+}
+
+/// An ISR member other than `node` that could take over without a comparison of logs.
+fn successor(
+    image: &Image,
+    old: &PartitionState,
+    node: NodeId,
+    is_there: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let is_in_sync = |other: &NodeId| old.isr.contains(other) || planted(Bug::LeadOutOfSync);
+    let may_lead =
+        |other: &NodeId| *other != node && is_in_sync(other) && image.is_live(*other) && is_there(*other);
+    old.leader.and_then(|_| old.replicas.iter().copied().find(may_lead))
+}
+
+fn if_changed(key: PartitionKey, old: &PartitionState, state: PartitionState) -> Option<MetadataRecord> {
+    let is_same = (state.leader, &state.isr, &state.elr, &state.last_known_elr)
+        == (old.leader, &old.isr, &old.elr, &old.last_known_elr);
+    (!is_same).then_some(MetadataRecord::PartitionChanged { key, state })
+}
+
 /// The next changes until a broker counts as a new one: it has another data directory than before, and nothing of what that had. A
 /// partition that nobody else has a replica of begins anew with it.
 fn forget_disk(image: &Image, node: NodeId, session: &BrokerSession) -> Vec<MetadataRecord> {
-    let moved = partitions(image).filter_map(|(key, old)| {
-        let leaves = old.isr.contains(&node) && old.replicas.len() > 1;
-        let isr = old.isr.iter().copied().filter(|&other| other != node).collect();
-        leaves.then(|| changed(key, old, isr, old.leader.filter(|&leader| leader != node)))
+    let shared = partitions(image).filter(|(_, old)| old.replicas.len() > 1 && old.replicas.contains(&node));
+    let moved = shared.filter_map(|(key, old)| {
+        let mut state = next_state(old, old.isr.clone(), old.leader.filter(|&leader| leader != node));
+        exclude(&mut state, node);
+        if_changed(key, old, state)
     });
     fenced(moved, node, session)
 }
@@ -126,10 +171,7 @@ pub fn fence_records(
         return Vec::new();
     };
     let moved = partitions(image).filter_map(|(key, old)| {
-        let is_in_sync = |other: &NodeId| old.isr.contains(other) || planted(Bug::LeadOutOfSync);
-        let may_lead =
-            |other: &NodeId| *other != node && is_in_sync(other) && image.is_live(*other) && is_there(*other);
-        let next = old.replicas.iter().copied().find(may_lead);
+        let next = successor(image, old, node, &is_there);
         let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
         let leader = if old.leader == Some(node) { next } else { old.leader };
@@ -143,20 +185,6 @@ pub fn fence_records(
 #[must_use]
 pub fn ends_life(records: &[MetadataRecord]) -> bool {
     matches!(records.last(), None | Some(MetadataRecord::BrokerSession { .. }))
-}
-
-/// The next changes that give partitions without a leader to an in-sync replica that is there: whoever was to lead one may have been
-/// out of reach just then, and has no reason to register again.
-#[must_use]
-pub fn elect_records(image: &Image, is_there: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
-    let led = |old: &PartitionState| old.leader.is_some_and(|leader| image.is_live(leader));
-    let unled = image.unled_topics().flat_map(|topic| topic.keyed()).filter(|(_, old)| !led(old));
-    let elected = unled.filter_map(|(key, old)| {
-        let live: Vec<NodeId> = old.isr.iter().copied().filter(|&node| image.is_live(node)).collect();
-        let next = old.replicas.iter().copied().find(|node| live.contains(node) && is_there(*node))?;
-        Some(changed(key, old, live, Some(next)))
-    });
-    elected.take(PARTITIONS_AT_ONCE).collect()
 }
 
 /// The changes by which others lead what `leader` cannot write, of these partitions: an in-sync replica that is there, and the broker
@@ -217,28 +245,10 @@ pub fn prefer_records(image: &Image, steady: impl Fn(NodeId) -> bool) -> Vec<Met
     let preferred = image.unsettled_topics().flat_map(|topic| topic.keyed()).filter_map(|(key, old)| {
         let first = old.replicas.first().copied()?;
         let may_lead =
-            old.leader != Some(first) && old.isr.contains(&first) && image.is_live(first) && steady(first);
+            old.leader? != first && old.isr.contains(&first) && image.is_live(first) && steady(first);
         may_lead.then(|| changed(key, old, old.isr.clone(), Some(first)))
     });
     preferred.take(PARTITIONS_AT_ONCE).collect()
-}
-
-/// The changes that make these the in-sync replicas of partitions that `leader` leads under these epochs. Who leads under another
-/// one by now has no say, and fenced brokers are never in sync.
-#[must_use]
-pub fn isr_records(
-    image: &Image,
-    leader: NodeId,
-    wishes: &[(PartitionKey, LeaderEpoch, Vec<NodeId>)],
-) -> Vec<MetadataRecord> {
-    let granted = wishes.iter().filter_map(|(key, epoch, wished)| {
-        let old = image.partition(*key)?;
-        let is_leader = old.leader == Some(leader) && old.leader_epoch == *epoch;
-        let may_be = |node: &NodeId| wished.contains(node) && (*node == leader || image.is_live(*node));
-        let in_sync: Vec<NodeId> = old.replicas.iter().copied().filter(may_be).collect();
-        (is_leader && in_sync != old.isr).then(|| changed(*key, old, in_sync, old.leader))
-    });
-    granted.collect()
 }
 
 fn partitions(image: &Image) -> impl Iterator<Item = (PartitionKey, &PartitionState)> {
@@ -255,10 +265,11 @@ pub(super) fn changed(
     MetadataRecord::PartitionChanged { key, state: next_state(old, isr, leader) }
 }
 
-/// Its state then.
+/// Its state then. Replicas that leave the ISR enter the ELR, subject to [`prune_elr`](super::prune_elr).
 pub(super) fn next_state(old: &PartitionState, isr: Vec<NodeId>, leader: Option<NodeId>) -> PartitionState {
     let is_new = leader != old.leader && !planted(Bug::ShareLeaderEpoch);
     let leader_epoch = LeaderEpoch(old.leader_epoch.0 + i32::from(is_new));
     let partition_epoch = old.partition_epoch + 1;
-    PartitionState { isr, leader, leader_epoch, partition_epoch, ..old.clone() }
+    let elr = old.eligible().filter(|node| !isr.contains(node)).collect();
+    PartitionState { isr, elr, leader, leader_epoch, partition_epoch, ..old.clone() }
 }

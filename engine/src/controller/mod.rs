@@ -11,10 +11,14 @@
 pub mod balance;
 mod configs;
 mod create;
+mod data_loss;
 mod delete;
 mod elect;
+mod eligible;
 mod grow;
+mod isr;
 mod level;
+mod longest_log;
 mod lost_quorum;
 mod membership;
 mod move_to_core;
@@ -32,14 +36,17 @@ mod voters;
 
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
+pub use data_loss::{accept_loss_record, demote_elr_record, resign_record};
 pub use delete::{DeleteTopic, DeletedTopic, delete_topics, part_repeated};
 pub use elect::elect_preferred;
+pub use eligible::prune_elr;
 pub use grow::{GrowTopic, grow_topics};
-pub use level::raise_level;
+pub use isr::{IsrChange, isr_records};
+pub use level::{METADATA_VERSION_MAX, metadata_version, raise_level, upgrade_record};
+pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{QuorumRecovery, RecoveryRefused, plan_quorum_recovery, read_only_image};
 pub use membership::{
-    Life, elect_records, ends_life, fence_records, give_up_records, isr_records, prefer_records,
-    register_records, relieve_records,
+    Life, ends_life, fence_records, give_up_records, prefer_records, register_records, relieve_records,
 };
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};

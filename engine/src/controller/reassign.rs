@@ -229,7 +229,8 @@ fn settled(
         let message = "only replicas that would go now have all that was acknowledged";
         return Err(Refused::new(Why::InvalidReplicaAssignment, message));
     }
-    let may_lead = |node: &NodeId| image.is_live(*node);
+    // A leaderless partition needs an election that compares logs.
+    let may_lead = |node: &NodeId| old.leader.is_some() && image.is_live(*node);
     let leader = old.leader.filter(|leader| isr.contains(leader) || planted(Bug::LeadRemoved));
     let leader = leader.or_else(|| isr.iter().copied().find(may_lead));
     // Whoever is added may have been here before. A leader that knew it as in sync then, and still says so, has no say any more.

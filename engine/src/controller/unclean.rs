@@ -6,13 +6,15 @@
 //! | an administrator | at once | those that are named |
 //!
 //! The new leader is in sync alone, under an epoch of its own that stays in the metadata: so its followers know that their logs may be cut
-//! below what readers have seen. A replica that is in sync always goes first, then the one whose log goes furthest. Who is fenced, stops,
+//! below what readers have seen. A member of the ISR or ELR always goes first, then the one whose log goes furthest. Who is fenced, stops,
 //! or is to give the partition up never leads.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::elect::find;
+use super::longest_log::{has_candidates, is_leaderless};
 use super::membership::{changed, next_state};
 use super::{Context, Decision, PARTITIONS_PER_REQUEST_MAX, Refused, Why};
 use crate::base::{Bug, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId, planted};
@@ -62,15 +64,18 @@ pub fn uncleanly(
     let partitions = allowed.flat_map(|topic| topic.keyed());
     let may_come = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_there(node));
     let lost = partitions
-        .filter(|(_, old)| old.isr.iter().all(|&node| is_lost(node)) && !old.replicas.iter().any(may_come));
+        .filter(|(_, old)| old.isr.iter().all(|&node| is_lost(node)) && !old.replicas.iter().any(may_come))
+        .filter(|(_, old)| !has_candidates(old, |node| !is_lost(node)));
     lost.filter_map(|(key, old)| unled(image, key, old, &is_there)).take(PARTITIONS_PER_REQUEST_MAX).collect()
 }
 
-/// Those of the partitions that an administrator names.
+/// The leaderless partitions among those that an administrator names, each with its reachable replicas.
 #[must_use]
 pub fn unled_of(image: &Image, asked: &[(Arc<str>, i32)], is_there: impl Fn(NodeId) -> bool) -> Vec<Unled> {
     let found = asked.iter().filter_map(|(name, index)| find(image, name, *index).ok());
-    found.filter_map(|(key, old)| unled(image, key, old, &is_there)).collect()
+    let reachable =
+        |old: &PartitionState| old.replicas.iter().copied().filter(|&node| is_there(node)).collect();
+    found.filter(|(_, old)| is_leaderless(image, old)).map(|(key, old)| (key, reachable(old))).collect()
 }
 
 /// `None` while somebody leads it, or a replica in sync is there to do so, or nobody at all.
@@ -80,7 +85,7 @@ fn unled(
     old: &PartitionState,
     is_there: impl Fn(NodeId) -> bool,
 ) -> Option<Unled> {
-    if old.leader.iter().chain(&old.isr).any(|&node| image.is_live(node)) {
+    if old.leader.into_iter().chain(old.eligible()).any(|node| image.is_live(node)) {
         return None;
     }
     let removing = old.removing();
@@ -117,10 +122,9 @@ pub fn elect_unclean(
             let message = format!("more than {PARTITIONS_PER_REQUEST_MAX} partitions in one request");
             return Err(Refused::new(Why::PolicyViolation, message));
         }
-        let in_sync: Vec<NodeId> = old.isr.iter().copied().filter(|&node| cx.image.is_live(node)).collect();
-        let first = old.replicas.iter().copied().find(|node| in_sync.contains(node));
-        if first.is_some() {
-            records.push(changed(key, old, in_sync, first));
+        let eligible = old.eligible().filter(|&node| cx.image.is_live(node));
+        if let Some(leader) = eligible.min_by_key(|&node| Reverse((survivors.reach)(key, node))) {
+            records.push(changed(key, old, vec![leader], Some(leader)));
             return Ok(());
         }
         let Some((record, loss)) = elect(cx.image, key, old, survivors) else {
@@ -150,7 +154,7 @@ fn elect(
     let mut state = next_state(old, vec![leader], Some(leader));
     let epoch = state.leader_epoch;
     if !planted(Bug::ForgetUnclean) {
-        state.unclean_epoch = Some(epoch);
+        state.mark_unclean();
     }
     let loss = Loss { key, leader, epoch, reach, in_sync: old.isr.clone() };
     Some((MetadataRecord::PartitionChanged { key, state }, loss))

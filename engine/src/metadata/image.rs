@@ -183,6 +183,12 @@ impl Image {
         self.0.sessions.get(&node)
     }
 
+    /// The incarnation that a broker registered last.
+    #[must_use]
+    pub fn incarnation(&self, node: NodeId) -> Option<Uuid> {
+        self.session(node).map(|session| session.incarnation)
+    }
+
     /// The newest lives of all brokers that have others beside them, by id.
     pub fn sessions(&self) -> impl ExactSizeIterator<Item = (NodeId, &BrokerSession)> {
         self.0.sessions.iter().map(|(node, session)| (*node, session))

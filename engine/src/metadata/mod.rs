@@ -56,7 +56,7 @@ pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, 
 pub use log::{AppendError, Found, LOG_BYTES_MAX, MetadataLog, OpenError, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
-pub use record::{ConfigResource, MetadataRecord, PartitionState, Reassignment};
+pub use record::{ConfigResource, ELR_LEVEL, METADATA_VERSION, MetadataRecord, PartitionState, Reassignment};
 pub use starts::StartHistory;
 pub use topics::{Partition, Share, Topic, folded};
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

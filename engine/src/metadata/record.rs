@@ -36,7 +36,8 @@
 //!
 //! Kinds 4 and 5 have a version 2 for a partition whose replicas are on their way to other brokers: as version 1, and then
 //! {list of i32 from, list of i32 to}. They have a version 3 for a partition that had an unclean election: as version 2, with empty lists
-//! where nothing is under way, and then {i32 leader epoch}. All others are written as version 1.
+//! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
+//! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}. All others are written as version 1.
 
 use std::sync::Arc;
 
@@ -66,6 +67,15 @@ const VERSION_OF_MOVES: u8 = 2;
 /// That of a partition that had an unclean election.
 const VERSION_OF_LOSSES: u8 = 3;
 
+/// The version of a partition with an ELR or last known ELR.
+const VERSION_OF_ELR: u8 = 4;
+
+/// The metadata version that introduces eligible leader replicas.
+pub const ELR_LEVEL: u8 = 4;
+
+/// The feature whose level says which records every broker can read.
+pub const METADATA_VERSION: &str = "ringlog.metadata.version";
+
 /// On the wire, a partition without a leader.
 const NO_LEADER: i32 = -1;
 
@@ -77,6 +87,10 @@ pub struct PartitionState {
     pub replicas: Vec<NodeId>,
     /// Those that have every acknowledged record.
     pub isr: Vec<NodeId>,
+    /// Eligible leader replicas (KIP-966): they left the ISR, and the high watermark has not advanced since.
+    pub elr: Vec<NodeId>,
+    /// Replicas that would be in the ISR or ELR, but may have lost records.
+    pub last_known_elr: Vec<NodeId>,
     /// The node that takes writes.
     pub leader: Option<NodeId>,
     /// Rises with every change of the leader, and whenever a replica is added.
@@ -107,6 +121,8 @@ impl PartitionState {
     pub fn new(replicas: Vec<NodeId>, core: CoreId) -> PartitionState {
         PartitionState {
             isr: replicas.clone(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
             leader: replicas.first().copied(),
             replicas,
             leader_epoch: LeaderEpoch(0),
@@ -115,6 +131,30 @@ impl PartitionState {
             reassignment: None,
             unclean_epoch: None,
         }
+    }
+
+    /// The replicas that should have every committed record: the ISR and the ELR.
+    pub fn eligible(&self) -> impl Iterator<Item = NodeId> {
+        self.isr.iter().chain(&self.elr).copied()
+    }
+
+    /// Whether a replica is in the ISR or the ELR.
+    #[must_use]
+    pub fn is_eligible(&self, node: NodeId) -> bool {
+        self.eligible().any(|other| other == node)
+    }
+
+    /// Whether replicas outside the ISR can be elected, so that the high watermark must not advance.
+    #[must_use]
+    pub fn holds_high_watermark(&self) -> bool {
+        !self.elr.is_empty() || !self.last_known_elr.is_empty()
+    }
+
+    /// Records that the current leader epoch begins with an unclean election.
+    pub fn mark_unclean(&mut self) {
+        self.unclean_epoch = Some(self.leader_epoch);
+        self.elr.clear();
+        self.last_known_elr.clear();
     }
 
     /// Replicas that are new and have to catch up before they count.
@@ -185,7 +225,14 @@ impl MetadataRecord {
     /// The first version of the protocol between brokers whose speakers can read it.
     #[must_use]
     pub fn level(&self) -> u8 {
-        if self.kind() <= 16 { 1 } else { 2 }
+        match self {
+            MetadataRecord::FeatureSet { name, level } if name == METADATA_VERSION => {
+                u8::try_from(*level).unwrap_or(u8::MAX)
+            }
+            _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
+            _ if self.kind() <= 16 => 1,
+            _ => 2,
+        }
     }
 
     /// Appends its bytes.
@@ -216,7 +263,7 @@ impl MetadataRecord {
             | MetadataRecord::PartitionChanged { key, state } => {
                 out.extend_from_slice(key.topic.0.as_bytes());
                 out.extend_from_slice(&key.index.to_be_bytes());
-                put_state(out, state);
+                put_state(out, state, self.version());
             }
             MetadataRecord::TopicDeleted { id } => out.extend_from_slice(id.0.as_bytes()),
             MetadataRecord::ConfigSet { resource, name, value } => {
@@ -287,8 +334,7 @@ impl MetadataRecord {
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, Malformed> {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
-        let is_of_partition =
-            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES | VERSION_OF_LOSSES);
+        let is_of_partition = matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_ELR);
         if version != VERSION && !is_of_partition {
             return Err(Malformed::UnknownRecord { kind, version });
         }
@@ -355,6 +401,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if state.holds_high_watermark() => VERSION_OF_ELR,
                 PartitionState { unclean_epoch: Some(_), .. } => VERSION_OF_LOSSES,
                 PartitionState { reassignment: Some(_), .. } => VERSION_OF_MOVES,
                 _ => VERSION,
@@ -393,7 +440,7 @@ impl MetadataRecord {
     }
 }
 
-fn put_state(out: &mut Vec<u8>, state: &PartitionState) {
+fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
     let put_nodes = |out: &mut Vec<u8>, nodes: &[NodeId]| {
         put_list(out, nodes, |out, node| out.extend_from_slice(&node.0.to_be_bytes()));
     };
@@ -404,12 +451,17 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState) {
     out.extend_from_slice(&state.partition_epoch.to_be_bytes());
     out.extend_from_slice(&state.core.0.to_be_bytes());
     let moves = state.reassignment.as_ref().map(|moves| (&moves.from[..], &moves.to[..]));
-    if let Some((from, to)) = moves.or(state.unclean_epoch.map(|_| (&[][..], &[][..]))) {
+    if version >= VERSION_OF_MOVES {
+        let (from, to) = moves.unwrap_or_default();
         put_nodes(out, from);
         put_nodes(out, to);
     }
-    if let Some(epoch) = state.unclean_epoch {
-        out.extend_from_slice(&epoch.0.to_be_bytes());
+    if version >= VERSION_OF_LOSSES {
+        out.extend_from_slice(&state.unclean_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
+    }
+    if version >= VERSION_OF_ELR {
+        put_nodes(out, &state.elr);
+        put_nodes(out, &state.last_known_elr);
     }
 }
 
@@ -433,8 +485,11 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
         },
         unclean_epoch: match version {
             VERSION_OF_LOSSES => Some(LeaderEpoch(r.i32()?)),
+            VERSION_OF_ELR => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
             _ => None,
         },
+        elr: if version == VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
+        last_known_elr: if version == VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
     })
 }
 

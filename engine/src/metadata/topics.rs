@@ -194,6 +194,8 @@ mod tests {
             partition_epoch: 0,
             core: CoreId(moves.into()),
             unclean_epoch: None,
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
         }
     }
 

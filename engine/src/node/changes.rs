@@ -11,7 +11,7 @@ use super::catalog::Catalog;
 use super::control::ControlError;
 use super::core::Core;
 use crate::base::{CoreId, NodeId};
-use crate::controller::{ProducerIds, allocate_producer_ids, raise_level};
+use crate::controller::{ProducerIds, allocate_producer_ids, prune_elr, raise_level};
 use crate::io::Runtime;
 use crate::metadata::{Credentials, MetadataRecord};
 use crate::node::cluster::changed::{self, Cause};
@@ -88,6 +88,9 @@ impl<R: Runtime> Core<R> {
         loop {
             let catalog = self.catalog();
             let (mut records, value) = decide(&catalog);
+            let min_isr =
+                |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
+            prune_elr(catalog.image(), &mut records, min_isr);
             let level_of = |node| {
                 if node == self.node.id { Some(Protocols::OURS.last) } else { self.peers.protocol_of(node) }
             };

@@ -10,8 +10,9 @@ use crate::base::{Instant, NodeId, Signal, VoterId};
 use crate::io::Runtime;
 use crate::metadata::{AppendError, Position, ReplicaKey};
 use crate::node::cluster::hearing::Hearing;
+use crate::node::cluster::log_report::LogReports;
 use crate::node::cluster::news::SharedSnapshot;
-use crate::node::cluster::word::{Described, Reaches, Verdict, Word};
+use crate::node::cluster::word::{Described, Verdict, Word};
 use crate::node::turns::alone::Alone;
 use crate::quorum::{Committed, ElectionGate, Member, Outcome, QuorumStatus, Voter};
 
@@ -119,7 +120,7 @@ pub struct Control<R: Runtime> {
     /// What the quorum's leader was asked to describe.
     pub(super) described: RefCell<BTreeMap<u64, Option<Described>>>,
     /// Other brokers were asked how far their replicas go.
-    pub(super) reaches: RefCell<BTreeMap<u64, Option<Reaches>>>,
+    pub(super) log_reports: RefCell<BTreeMap<u64, Option<LogReports>>>,
     /// Other brokers were asked about transactions.
     pub(super) asked_about_transactions: RefCell<BTreeMap<u64, Rc<Answered>>>,
     /// The number of the last question to another broker; see `start_peers` for the first.
@@ -161,7 +162,7 @@ impl<R: Runtime> Control<R> {
             planned: RefCell::default(),
             asked: RefCell::default(),
             described: RefCell::default(),
-            reaches: RefCell::default(),
+            log_reports: RefCell::default(),
             asked_about_transactions: RefCell::default(),
             questions: Cell::new(0),
             election_gate: RefCell::default(),

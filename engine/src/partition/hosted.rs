@@ -402,7 +402,9 @@ impl<D: Disk> Partition<D> {
 
     /// What a start shall know: the high watermark, or what an earlier life has shown while that is more.
     pub(crate) fn shown(&self) -> Shown {
-        let now = Shown { epoch: self.leader_epoch, end: self.ends.high_watermark() };
+        // A high watermark at the log start adds nothing, and after an unclean election the log start can move back.
+        let end = Some(self.ends.high_watermark()).filter(|end| *end > self.ends.log_start());
+        let now = Shown { epoch: self.leader_epoch, end: end.unwrap_or(Offset::ZERO) };
         let before = self.shown_before.within(&self.epochs, self.log_end());
         // Where this broker has the only replica the end of the log says as much.
         if self.role == Role::Alone || now.end < before { self.shown_before } else { now }

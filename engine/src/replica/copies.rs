@@ -84,6 +84,8 @@ pub enum What {
     Parted(LeaderEpoch, Offset),
     /// It does not take copies of that leader, or not now.
     Refused,
+    /// The follower did not truncate: it has committed records from this offset on that the leader lacks.
+    Ahead(Offset),
 }
 
 /// The answer to one copy.
@@ -199,6 +201,7 @@ impl Copied {
                 What::Taken(end) => (1, LeaderEpoch(-1), end),
                 What::Parted(last, end) => (2, last, end),
                 What::Refused => (3, LeaderEpoch(-1), Offset::ZERO),
+                What::Ahead(from) => (4, LeaderEpoch(-1), from),
             };
             out.push(what);
             out.extend_from_slice(&epoch.0.to_be_bytes());
@@ -220,6 +223,7 @@ impl Copied {
                 1 => What::Taken(offset),
                 2 => What::Parted(epoch, offset),
                 3 => What::Refused,
+                4 => What::Ahead(offset),
                 _ => return Err(Malformed::Range),
             };
             Ok(Told { key, turn, what })
@@ -277,7 +281,12 @@ mod tests {
         copies.encode(&mut bytes);
         let bytes = Bytes::from(bytes);
         assert_eq!(Copies::decode(&bytes, 1), Ok(copies));
-        let whats = [What::Taken(Offset(5)), What::Parted(LeaderEpoch(3), Offset(4)), What::Refused];
+        let whats = [
+            What::Taken(Offset(5)),
+            What::Parted(LeaderEpoch(3), Offset(4)),
+            What::Refused,
+            What::Ahead(Offset(2)),
+        ];
         let copied = Copied { number: 9, told: whats.map(|what| Told { key, turn: 2, what }).into() };
         let mut answer = Vec::new();
         copied.encode(&mut answer);

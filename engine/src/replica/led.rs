@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use super::copies::{Manner, What};
 use crate::base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, planted};
 
@@ -34,11 +36,24 @@ pub struct Need {
     pub batches: bool,
 }
 
+/// Committed records that a follower has and the leader lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MissingRecords {
+    /// The follower that has them.
+    pub follower: NodeId,
+    /// Where the two logs diverge.
+    pub from: Offset,
+    /// The leader has committed other records at those offsets, so resigning would lose records too.
+    pub is_overwritten: bool,
+}
+
 /// A replica on another broker.
 #[derive(Clone, Debug)]
 struct Follower {
     node: NodeId,
     core: CoreId,
+    /// The registered incarnation of its broker.
+    incarnation: Option<Uuid>,
     turn: u32,
     /// What it is sent next begins here.
     next: Offset,
@@ -73,6 +88,7 @@ impl Follower {
         Follower {
             node,
             core,
+            incarnation: None,
             turn,
             next,
             manner: Manner::Follow,
@@ -87,6 +103,12 @@ impl Follower {
             heard: (Offset::ZERO, Offset::ZERO),
             starts: Offset::ZERO,
         }
+    }
+
+    /// Ignores the responses in flight, and asks the follower where its log ends.
+    fn probe_again(&mut self) {
+        self.turn = self.turn.wrapping_add(1);
+        (self.is_known, self.asked, self.manner) = (false, false, Manner::Follow);
     }
 
     /// Whether it may still become one of the in-sync replicas: else nobody waits for it.
@@ -107,6 +129,11 @@ pub struct Led {
     /// As committed.
     in_sync: Vec<NodeId>,
     in_sync_min: usize,
+    /// Replicas outside the ISR can be elected, so the high watermark must not advance.
+    has_elr: bool,
+    missing: Option<MissingRecords>,
+    /// `missing` is being reported to the controller.
+    is_reporting: bool,
     /// What is below is durable here.
     end: Offset,
     /// Followers may have what is below.
@@ -145,6 +172,9 @@ impl Led {
             salvaged: Offset::ZERO,
             in_sync: vec![own],
             in_sync_min: 1,
+            has_elr: false,
+            missing: None,
+            is_reporting: false,
             end: durable,
             offered: durable,
             high_watermark,
@@ -211,6 +241,46 @@ impl Led {
                 follower.caught_up.get_or_insert(now);
             }
         }
+    }
+
+    /// Sets whether the metadata lists an ELR or last known ELR.
+    pub fn set_has_elr(&mut self, has_elr: bool) {
+        self.has_elr = has_elr;
+    }
+
+    /// Probes followers again whose broker has restarted: they may have lost what they acknowledged.
+    pub fn set_incarnations(&mut self, incarnation: impl Fn(NodeId) -> Option<Uuid>) {
+        for follower in &mut self.followers {
+            let before = std::mem::replace(&mut follower.incarnation, incarnation(follower.node));
+            if before.is_some() && before != follower.incarnation {
+                follower.probe_again();
+            }
+        }
+    }
+
+    /// ISR members whose log has turned out to end below the high watermark.
+    #[must_use]
+    pub fn incomplete(&self) -> Vec<NodeId> {
+        let is_short =
+            |f: &&Follower| self.is_in_sync(f.node) && f.has.is_some_and(|has| has < self.high_watermark);
+        self.followers.iter().filter(is_short).map(|f| f.node).collect()
+    }
+
+    /// Missing records to report to the controller. Returns `None` until [`Led::missing_records_handled`] is called.
+    pub fn take_missing_records(&mut self) -> Option<MissingRecords> {
+        self.missing.filter(|_| !std::mem::replace(&mut self.is_reporting, true))
+    }
+
+    /// The report did not end this leadership. A resignation is retried while its follower is a replica.
+    pub fn missing_records_handled(&mut self) {
+        let is_replica = |node| self.followers.iter().any(|f| f.node == node);
+        self.missing = self.missing.filter(|missing| !missing.is_overwritten && is_replica(missing.follower));
+        self.is_reporting = false;
+    }
+
+    /// A leader that must resign neither commits records nor changes the ISR.
+    fn must_resign(&self) -> bool {
+        self.missing.is_some_and(|missing| !missing.is_overwritten)
     }
 
     /// The log is durable here up to `end`, and followers may have what is below `offered`.
@@ -306,8 +376,7 @@ impl Led {
         if planted(Bug::ForgetLostCopies) {
             return;
         }
-        follower.turn = follower.turn.wrapping_add(1);
-        (follower.is_known, follower.asked, follower.manner) = (false, false, Manner::Follow);
+        follower.probe_again();
     }
 
     /// What a follower told of a copy of that turn. `common` says up to where its log may be the leader's, which begins at `log_start`.
@@ -341,12 +410,17 @@ impl Led {
                 // What a disk has lost that said it had it.
                 follower.has = follower.has.map(|has| has.min(follower.next));
             }
-            What::Refused => {
-                follower.turn = follower.turn.wrapping_add(1);
-                (follower.is_known, follower.asked, follower.manner) = (false, false, Manner::Follow);
+            What::Refused | What::Ahead(_) => {
+                follower.probe_again();
                 follower.rest = (follower.rest * 2).clamp(ASKED_SOON, ASKED_AGAIN);
                 follower.rests = Some(now.after(follower.rest));
             }
+        }
+        if let What::Ahead(from) = what
+            && !self.must_resign()
+        {
+            self.missing =
+                Some(MissingRecords { follower: node, from, is_overwritten: self.high_watermark > from });
         }
     }
 
@@ -368,7 +442,8 @@ impl Led {
 
     /// The high watermark, if it has risen. Followers may be further than this broker: what it could lose is not shown.
     pub fn rise(&mut self) -> Option<Offset> {
-        let limit = if self.has_too_few() { self.salvaged } else { Offset(i64::MAX) };
+        let is_held = self.has_too_few() || self.has_elr || self.must_resign();
+        let limit = if is_held { self.salvaged } else { Offset(i64::MAX) };
         let joins = |follower: &Follower| follower.held.is_some() && !planted(Bug::CountJoinedLate);
         let counts = |follower: &&Follower| joins(follower) || self.is_in_sync(follower.node);
         let theirs = self.followers.iter().filter(counts).map(|f| f.has.unwrap_or(Offset::ZERO));
@@ -412,7 +487,7 @@ impl Led {
                 held => held,
             };
         }
-        if self.is_asking || is_refused {
+        if self.is_asking || is_refused || self.must_resign() {
             return None;
         }
         let belongs = |follower: &Follower| {
@@ -438,7 +513,8 @@ impl Led {
         wished.sort_unstable();
         let mut now_in_sync = in_sync.clone();
         now_in_sync.sort_unstable();
-        if wished == now_in_sync && !self.is_in_doubt {
+        let has_stale_elr = self.has_elr && !self.has_too_few();
+        if wished == now_in_sync && !self.is_in_doubt && !has_stale_elr {
             return None;
         }
         self.is_asking = true;

@@ -27,7 +27,7 @@ pub use continuity::Continuity;
 pub use copies::{COPY_BYTES_MAX, Copied, Copies, Copy, Manner, Told, Tombstones, What};
 pub(crate) use copies::{put_key, take_key, take_offset};
 pub use lacks::{Given, Lack};
-pub use led::{Led, Need};
+pub use led::{Led, MissingRecords, Need};
 pub use packing::{Lent, Packed, Packing};
 pub(crate) use repair_tracker::RepairTracker;
 pub use verification::{LogCondition, VerifyLogRequest, VerifyLogResponse};

@@ -25,14 +25,19 @@ impl<D: Disk> Shard<D> {
         shard.insert(partition);
     }
 
-    /// Applies changed settings from the next append on.
+    /// Applies changed settings from the next append on. A partition that becomes durable has its earlier records flushed.
     pub fn update(&self, key: PartitionKey, settings: TopicSettings) {
         let mut state = self.inner.state.borrow_mut();
         let settings = state.shared.of(settings);
         if let Some(slot) = state.slot(key)
             && let Some(partition) = state.partition(slot)
         {
+            let becomes_durable = partition.settings.is_relaxed() && !settings.is_relaxed();
             partition.follow(settings);
+            if becomes_durable {
+                drop(state);
+                self.request_flush();
+            }
         }
     }
 

@@ -25,6 +25,7 @@
 //! | `jobs` | what it does by itself |
 //! | `rest` | a partition stands still, and all that is known of it goes into a journal |
 //! | `cut` | its log ends earlier |
+//! | `committed` | which records of a replica are known to have been committed |
 //! | `replicate` | other brokers have replicas: what they are given, and what comes from a leader |
 //! | `copied` | closed segments come from a leader, file to file |
 //! | `tombstones` | which tombstones and transaction markers other replicas still need |
@@ -50,6 +51,7 @@ mod changes;
 mod checkpoint;
 mod cleaner;
 mod close;
+mod committed;
 mod copied;
 mod cut;
 mod damage;

@@ -368,7 +368,8 @@ fn what_was_read_can_be_read_after_its_leader_was_restarted_though_too_few_are_i
             }
         }
         cluster.start_some(vec![leader]);
-        cluster.universe.pass(SETTLED);
+        // The election first waits for the absent eligible replica.
+        cluster.universe.pass(WHOLE);
         assert_eq!(cluster.consume("orders"), [(0, "read".to_owned())], "{end}");
     }
 }

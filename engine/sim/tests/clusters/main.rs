@@ -11,6 +11,7 @@ mod join;
 mod metadata_faults;
 mod reassign;
 mod replication;
+mod short_logs;
 mod stale_coordinator;
 mod transactions;
 mod txn_client;

@@ -22,7 +22,7 @@ const HAS_SOME: usize = 1;
 const OTHER: usize = 2;
 
 impl Cluster {
-    fn start_with_two_replicas(seed: u64, in_sync_min: &'static str) -> Cluster {
+    fn start_with_two_replicas(seed: u64) -> Cluster {
         let cluster = Cluster::start(seed);
         let replicas = [HAS_ALL, HAS_SOME].map(id).to_vec();
         let topic = Topic {
@@ -30,7 +30,7 @@ impl Cluster {
             num_partitions: -1,
             replication_factor: -1,
             assignments: vec![ReplicaAssignment { partition_index: 0, broker_ids: replicas }],
-            configs: vec![TopicConfig { name: "min.insync.replicas", value: Some(in_sync_min) }],
+            configs: vec![TopicConfig { name: "min.insync.replicas", value: Some("1") }],
         };
         assert_eq!(cluster.create_as(OTHER, topic), ErrorCode::None);
         cluster
@@ -69,9 +69,17 @@ impl Cluster {
 
     /// Allows unclean elections, for the topic or by the default of all brokers.
     fn allow(&self, resource_type: i8, resource_name: &'static str) {
+        self.alter_one(resource_type, resource_name, (SETTING, "true"));
+    }
+
+    fn alter_one(
+        &self,
+        resource_type: i8,
+        resource_name: &'static str,
+        (name, value): (&'static str, &'static str),
+    ) {
         let altered = self.ask(OTHER, async move |connection| {
-            let configs =
-                vec![alter::AlterableConfig { name: SETTING, config_operation: 0, value: Some("true") }];
+            let configs = vec![alter::AlterableConfig { name, config_operation: 0, value: Some(value) }];
             let resources = vec![alter::Resource { resource_type, resource_name, configs }];
             let request = alter::Request { resources, ..Default::default() };
             let bytes = connection.call(1, &request).await.expect("an answer");
@@ -97,7 +105,7 @@ impl Cluster {
 
 #[test]
 fn nobody_leads_who_lacks_something_unless_it_is_asked_for() {
-    let mut cluster = Cluster::start_with_two_replicas(1, "1");
+    let mut cluster = Cluster::start_with_two_replicas(1);
     cluster.part_ways();
     let directory = cluster.lose(HAS_ALL);
     cluster.start_all();
@@ -126,7 +134,7 @@ fn nobody_leads_who_lacks_something_unless_it_is_asked_for() {
 fn a_partition_without_a_leader_gets_one_as_soon_as_its_setting_allows_who_is_left() {
     // Of the topic, and of all brokers.
     for (seed, (kind, name)) in [(2, "orders"), (4, "")].into_iter().enumerate() {
-        let mut cluster = Cluster::start_with_two_replicas(seed as u64, "1");
+        let mut cluster = Cluster::start_with_two_replicas(seed as u64);
         cluster.part_ways();
         cluster.lose(HAS_ALL);
         cluster.start_all();
@@ -141,7 +149,7 @@ fn a_partition_without_a_leader_gets_one_as_soon_as_its_setting_allows_who_is_le
 #[test]
 fn a_broker_that_is_started_again_at_once_loses_nothing_where_others_may_lead() {
     for seed in 0..3 {
-        let mut cluster = Cluster::start_with_two_replicas(seed, "1");
+        let mut cluster = Cluster::start_with_two_replicas(seed);
         cluster.allow(2, "orders");
         cluster.part_ways();
         let directory = cluster.lose(HAS_ALL);
@@ -157,10 +165,12 @@ fn a_broker_that_is_started_again_at_once_loses_nothing_where_others_may_lead() 
 
 #[test]
 fn what_is_left_can_be_read_though_too_few_are_in_sync() {
-    let mut cluster = Cluster::start_with_two_replicas(3, "2");
+    let mut cluster = Cluster::start_with_two_replicas(3);
     (0..3).for_each(|at| assert_eq!(cluster.produce("orders", "kept"), Some(at)));
     cluster.kill(HAS_SOME);
     cluster.universe.pass(SETTLED);
+    // Raised only now, so that the stopped replica is not in the ELR.
+    cluster.alter_one(2, "orders", ("min.insync.replicas", "2"));
     cluster.lose(HAS_ALL);
     cluster.start_all();
     cluster.universe.pass(SETTLED);
@@ -173,7 +183,7 @@ fn what_is_left_can_be_read_though_too_few_are_in_sync() {
 #[test]
 fn a_leader_that_nobody_reached_drops_what_it_alone_has_shown() {
     for seed in 0..3 {
-        let mut cluster = Cluster::start_with_two_replicas(seed, "1");
+        let mut cluster = Cluster::start_with_two_replicas(seed);
         cluster.part_ways();
         assert_eq!(cluster.texts().len(), 7, "consumers have seen all of it");
         let apart = |cluster: &Cluster, blocked| {
@@ -198,7 +208,7 @@ fn a_leader_that_nobody_reached_drops_what_it_alone_has_shown() {
 #[test]
 fn a_log_that_begins_behind_the_end_of_its_leaders_begins_anew() {
     for is_killed in [false, true] {
-        let mut cluster = Cluster::start_with_two_replicas(5, "1");
+        let mut cluster = Cluster::start_with_two_replicas(5);
         cluster.part_ways();
         let deleted = cluster.ask(HAS_ALL, async |connection| {
             let partitions = vec![delete_records::Partition { partition_index: 0, offset: 6 }];
@@ -232,7 +242,7 @@ fn a_log_that_begins_behind_the_end_of_its_leaders_begins_anew() {
 #[test]
 fn an_empty_disk_leads_nothing_that_another_replica_has_some_of() {
     for is_allowed in [false, true] {
-        let mut cluster = Cluster::start_with_two_replicas(6, "1");
+        let mut cluster = Cluster::start_with_two_replicas(6);
         if is_allowed {
             cluster.allow(2, "orders");
         }

@@ -1,7 +1,7 @@
 //! Brokers begin their lives, and end them.
 
 use super::*;
-use crate::base::{LeaderEpoch, NodeId, PartitionKey};
+use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, PartitionState};
 
@@ -20,7 +20,7 @@ pub(super) fn life(node: i32, number: u128) -> Life {
 impl Cluster {
     pub(super) fn begin(&mut self, life: &Life, is_relaxed: bool) {
         loop {
-            let records = register_records(&self.image, life, |_| is_relaxed);
+            let records = register_records(&self.image, life, |_| is_relaxed, |_| false);
             if records.is_empty() {
                 return;
             }
@@ -34,8 +34,24 @@ impl Cluster {
         self.apply(&records);
     }
 
+    /// Holds the pending elections among equal logs.
     fn elect(&mut self, reachable: &[i32]) {
-        let records = elect_records(&self.image, |node| reachable.contains(&node.0));
+        let log = LogReport {
+            leader_epoch: LeaderEpoch(i32::MAX),
+            last_epoch: LeaderEpoch(0),
+            log_end: Offset(1),
+            high_watermark: Offset(1),
+            is_writable: true,
+        };
+        let is_up = |node: NodeId| reachable.contains(&node.0) && self.image.is_live(node);
+        let input = ElectionInput {
+            report: &|_| Some(log),
+            is_connected: &is_up,
+            may_lead: &is_up,
+            is_overdue: true,
+        };
+        let pending = pending_elections(&self.image, is_up).into_iter();
+        let records: Vec<_> = pending.filter_map(|key| elect_longest_log(&self.image, key, input)).collect();
         self.apply(&records);
     }
 
@@ -70,7 +86,8 @@ fn an_in_sync_replica_that_can_be_reached_leads_instead_of_a_broker_that_is_gone
     cluster.begin(&life(1, 2), false);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 3]), "it may lack something");
     cluster.begin(&life(3, 2), false);
-    assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![2, 3]));
+    cluster.elect(&[1, 3]);
+    assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![3]));
     assert_eq!(
         fence_records(&cluster.image, NodeId(3), Uuid::from_u128(1), |_| true),
         [],
@@ -93,10 +110,11 @@ fn a_broker_is_fenced_in_one_step_and_may_register_the_same_life_again() {
 
 #[test]
 fn a_broker_that_restarts_at_once_stays_in_sync_unless_its_topic_does_not_flush() {
-    for (is_relaxed, leader, isr) in [(false, Some(1), vec![1, 2, 3]), (true, None, vec![2, 3])] {
+    for (is_relaxed, leader, isr) in [(false, Some(1), vec![1, 2, 3]), (true, Some(2), vec![2, 3])] {
         let (mut cluster, key) = Cluster::of_three();
         let epoch = cluster.state(key).leader_epoch;
         cluster.begin(&life(1, 2), is_relaxed);
+        cluster.elect(&[1, 2, 3]);
         assert_eq!(cluster.leader_and_isr(key), (leader, isr));
         assert!(cluster.state(key).leader_epoch > epoch, "no epoch outlives a process");
     }
@@ -110,9 +128,9 @@ fn a_partition_that_nobody_leads_is_led_as_soon_as_an_in_sync_replica_is_there()
     cluster.elect(&[]);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2, 3]));
     cluster.elect(&[1, 3]);
-    assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![2, 3]), "broker 1 is fenced");
+    assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![3]), "broker 1 is fenced");
     assert_eq!(cluster.state(key).leader_epoch, LeaderEpoch(2));
-    assert_eq!(elect_records(&cluster.image, |_| true), [], "it has a leader");
+    assert_eq!(pending_elections(&cluster.image, |_| true), [], "it has a leader");
 }
 
 #[test]
@@ -120,7 +138,7 @@ fn a_broker_that_dies_again_while_it_begins_takes_no_partition_with_it() {
     for is_relaxed in [false, true] {
         let (mut cluster, key) = Cluster::of_three();
         // Its last life has ended, and the next one never begins.
-        let records = register_records(&cluster.image, &life(1, 2), |_| is_relaxed);
+        let records = register_records(&cluster.image, &life(1, 2), |_| is_relaxed, |_| false);
         cluster.apply(&records);
         assert_eq!(cluster.leader_and_isr(key).0, None);
         cluster.elect(&[2, 3]);
@@ -169,17 +187,19 @@ fn a_topic_grows_only_while_all_its_replicas_find_a_broker() {
 
 #[test]
 fn a_broker_that_may_lack_records_is_out_of_sync_also_where_it_was_fenced_before_it_is_back() {
-    for (may_lack, leader, isr) in [(false, Some(1), vec![1, 2, 3]), (true, None, vec![2, 3])] {
+    for (may_lack, leader, isr) in [(false, Some(1), vec![1, 2, 3]), (true, Some(2), vec![2, 3])] {
         let (mut cluster, key) = Cluster::of_three();
         // Nobody was there to lead, so it stayed in sync.
         cluster.fence(&life(1, 1), &[]);
         cluster.begin(&life(1, 2), may_lack);
+        cluster.elect(&[1, 2, 3]);
         assert_eq!(cluster.leader_and_isr(key), (leader, isr));
     }
     // The same life comes back: it has what it had.
     let (mut cluster, key) = Cluster::of_three();
     cluster.fence(&life(1, 1), &[]);
     cluster.begin(&life(1, 1), true);
+    cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2, 3]));
 }
 
@@ -189,6 +209,7 @@ fn what_a_broker_may_have_lost_it_keeps_where_nobody_else_is_in_sync() {
     cluster.fence(&life(2, 1), &[1, 3]);
     cluster.fence(&life(3, 1), &[1]);
     cluster.begin(&life(1, 2), true);
+    cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1]));
 }
 
@@ -208,14 +229,18 @@ fn another_broker_leads_what_its_leader_cannot_write() {
 #[test]
 fn a_leader_says_who_is_in_sync_while_it_leads() {
     let (mut cluster, key) = Cluster::of_three();
-    let wish = |epoch, nodes: [i32; 2]| [(key, LeaderEpoch(epoch), nodes.map(NodeId).to_vec())];
-    assert_eq!(isr_records(&cluster.image, NodeId(1), &wish(3, [1, 2])), [], "under another epoch");
-    assert_eq!(isr_records(&cluster.image, NodeId(2), &wish(0, [1, 2])), [], "not the leader");
-    let records = isr_records(&cluster.image, NodeId(1), &wish(0, [1, 2]));
+    let wish = |image: &Image, epoch| [IsrChange::new(image, key, LeaderEpoch(epoch), &[1, 2].map(NodeId))];
+    assert_eq!(isr_records(&cluster.image, NodeId(1), &wish(&cluster.image, 3)), [], "under another epoch");
+    assert_eq!(isr_records(&cluster.image, NodeId(2), &wish(&cluster.image, 0)), [], "not the leader");
+    let records = isr_records(&cluster.image, NodeId(1), &wish(&cluster.image, 0));
     cluster.apply(&records);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2]));
     cluster.fence(&life(2, 1), &[1]);
-    assert_eq!(isr_records(&cluster.image, NodeId(1), &wish(0, [1, 2])), [], "nobody reaches broker 2");
+    assert_eq!(
+        isr_records(&cluster.image, NodeId(1), &wish(&cluster.image, 0)),
+        [],
+        "nobody reaches broker 2"
+    );
 }
 
 #[test]
@@ -225,7 +250,11 @@ fn the_first_replica_leads_again_once_it_is_steady_and_in_sync() {
     cluster.begin(&life(1, 2), false);
     assert_eq!(prefer_records(&cluster.image, |_| true), [], "it is not in sync");
     let all = [1, 2, 3].map(NodeId).to_vec();
-    let records = isr_records(&cluster.image, NodeId(2), &[(key, cluster.state(key).leader_epoch, all)]);
+    let records = isr_records(
+        &cluster.image,
+        NodeId(2),
+        &[IsrChange::new(&cluster.image, key, cluster.state(key).leader_epoch, &all)],
+    );
     cluster.apply(&records);
     assert_eq!(prefer_records(&cluster.image, |_| false), [], "it has just come");
     let records = prefer_records(&cluster.image, |_| true);
@@ -272,7 +301,8 @@ fn a_broker_with_another_directory_is_in_sync_with_nothing_that_others_have() {
     assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2]), "it has none of it");
     assert_eq!(cluster.leader_and_isr(alone), (Some(3), vec![3]), "nobody else ever had it");
     cluster.begin(&life(2, 2), false);
-    assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![1, 2]));
+    cluster.elect(&[1, 2, 3]);
+    assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Decisions on requests that a client may send, each applied to the image that it was made on.
 
 mod alter;
+mod elections;
 mod grow;
 mod membership;
 mod move_to_core;
@@ -25,13 +26,14 @@ struct Cluster {
     settings: BrokerSettings,
     cores: u16,
     ids: u128,
+    min_isr: usize,
 }
 
 impl Cluster {
     fn new(settings: &[(&str, &str)]) -> Cluster {
         let values = settings.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
         let settings = BrokerSettings::parse(&[Layer { origin: Origin::File, values }]).unwrap();
-        Cluster { image: Image::default(), settings, cores: 2, ids: 0 }
+        Cluster { image: Image::default(), settings, cores: 2, ids: 0, min_isr: 1 }
     }
 
     fn cx(&self) -> Context<'_> {
@@ -40,7 +42,9 @@ impl Cluster {
 
     /// Applies records: every decision's must fit.
     fn apply(&mut self, records: &[MetadataRecord]) {
-        for record in records {
+        let mut records = records.to_vec();
+        prune_elr(&self.image, &mut records, |_| self.min_isr);
+        for record in &records {
             self.image.apply(record).unwrap();
         }
     }

@@ -19,7 +19,11 @@ impl Cluster {
     /// The leader says who is in sync, and then the controller looks.
     fn in_sync(&mut self, key: PartitionKey, ids: &[i32]) {
         let (leader, epoch) = (self.state(key).leader.unwrap(), self.state(key).leader_epoch);
-        self.apply(&isr_records(&self.image, leader, &[(key, epoch, nodes(ids))]));
+        self.apply(&isr_records(
+            &self.image,
+            leader,
+            &[IsrChange::new(&self.image, key, epoch, &nodes(ids))],
+        ));
         let records = finish_moves(self.cx());
         self.apply(&records);
     }
@@ -79,7 +83,7 @@ fn a_move_that_is_taken_back_leaves_everything_as_it_was() {
 #[test]
 fn what_a_leader_said_of_a_replica_before_it_was_removed_does_not_count_when_it_is_back() {
     let (mut cluster, key) = of_four();
-    let wish = [(key, cluster.state(key).leader_epoch, nodes(&[1, 2, 3]))];
+    let wish = [IsrChange::new(&cluster.image, key, cluster.state(key).leader_epoch, &nodes(&[1, 2, 3]))];
     cluster.reassign(Some(&[1, 2]), true).unwrap();
     cluster.reassign(Some(&[1, 2, 3]), true).unwrap();
     assert_eq!(isr_records(&cluster.image, NodeId(1), &wish), [], "broker 3 has nothing now");

@@ -29,7 +29,13 @@ fn every_record_reads_back_and_no_part_of_it_does() {
         let state = PartitionState { reassignment, unclean_epoch: epoch, ..state(1) };
         MetadataRecord::PartitionChanged { key: key(1, 0), state }
     });
-    for record in every_kind().into_iter().chain(newer) {
+    let with_elr = [None, unclean].map(|unclean_epoch| {
+        let (elr, last_known_elr) = (vec![NodeId(2)], vec![NodeId(3)]);
+        let state = PartitionState { elr, last_known_elr, unclean_epoch, ..state(1) };
+        MetadataRecord::PartitionChanged { key: key(1, 0), state }
+    });
+    assert_eq!((newer[2].level(), with_elr[0].level()), (1, 4));
+    for record in every_kind().into_iter().chain(newer).chain(with_elr) {
         let bytes = bytes_of(&record);
         assert_eq!(MetadataRecord::decode(&bytes), Ok(record.clone()));
         for cut in 0..bytes.len() {

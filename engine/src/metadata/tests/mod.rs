@@ -29,6 +29,8 @@ fn state(partition_epoch: i32) -> PartitionState {
         core: CoreId(3),
         reassignment: None,
         unclean_epoch: None,
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
     }
 }
 

@@ -19,6 +19,8 @@ pub(in crate::node) enum Cause {
     Fenced(NodeId),
     #[error("broker {} cannot write it", .0.0)]
     Unwritable(NodeId),
+    #[error("broker {} lost records", .0.0)]
+    DataLoss(NodeId),
     #[error("the disk of broker {} is slow", .0.0)]
     Slow(NodeId),
     #[error("the replica on broker {} is corrupt", .0.0)]

@@ -15,6 +15,9 @@
 //! | `propose` | a change reaches the log, whichever broker leads the quorum |
 //! | `changed` | each change of a leader or of in-sync replicas is logged with its cause |
 //! | `presence` | this broker is registered; the quorum's leader sees who is out of reach |
+//! | `elections` | when leaderless partitions get a leader |
+//! | `log_query`, `log_report` | how replicas report their logs for an election |
+//! | `upgrade` | when the metadata version rises |
 //! | `unclean` | a replica that is not in sync leads where nobody else can, if that is allowed or asked for |
 //! | `ailing` | a broker that cannot write says so |
 //!
@@ -23,8 +26,11 @@
 mod ailing;
 pub(in crate::node) mod changed;
 mod describe;
+mod elections;
 pub(crate) mod founding;
 pub(in crate::node) mod hearing;
+mod log_query;
+pub(in crate::node) mod log_report;
 mod metadata_copy;
 mod metadata_repair;
 pub(in crate::node) mod news;
@@ -33,6 +39,7 @@ pub(crate) mod presence;
 pub(crate) mod propose;
 mod reconnects;
 mod unclean;
+mod upgrade;
 pub(crate) mod voice;
 mod voters;
 pub(crate) mod word;

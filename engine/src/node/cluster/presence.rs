@@ -7,7 +7,7 @@
 //! | a disk fails, or hangs for 30 s | the broker [says so](super::ailing), or a core of it | [`GONE_AFTER`] |
 //! | a broker stops | it says so | at once |
 //!
-//! A partition without a leader gets one as soon as an in-sync replica of it is there. One whose leader's disk is slow is
+//! A partition without a leader gets one by an [election](super::elections). One whose leader's disk is slow is
 //! [given to others](super::ailing) that can lead it.
 //!
 //! Who is there again for a while leads what it is the preferred leader of.
@@ -23,9 +23,9 @@ use super::ailing::SAID_EVERY;
 use super::changed::Cause;
 use super::word::Word;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
-use crate::controller::{Life, elect_records, ends_life, fence_records, prefer_records, register_records};
+use crate::controller::{Life, ends_life, fence_records, prefer_records, register_records};
 use crate::io::Runtime;
-use crate::metadata::{BrokerSession, Image, Position};
+use crate::metadata::{BrokerSession, Image};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
@@ -51,9 +51,6 @@ const AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// How long a broker that stops tries to say so.
 const SAID_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a look at partitions without a leader was made on: the metadata, and who was there.
-type Seen = (Position, Vec<NodeId>);
-
 impl<R: Runtime> Core<R> {
     /// Starts this core's part in the cluster, beside its connections. [`Core::end`] takes it back.
     #[must_use]
@@ -78,7 +75,9 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.clone().keep_time()),
             self.runtime.start(self.clone().follow_quorum()),
             self.runtime.start(self.clone().tend_voters()),
-            self.runtime.start(self.clone().keep_registered(life)),
+            self.runtime.start(self.clone().keep_registered(life, self.catalog())),
+            self.runtime.start(self.clone().run_elections()),
+            self.runtime.start(self.clone().upgrade_metadata()),
             self.runtime.start(self.clone().watch_brokers()),
             self.runtime.start(self.clone().watch_unled()),
             self.runtime.start(self.clone().tell_ailments()),
@@ -122,17 +121,30 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Registers this broker, and again whenever it was fenced. It ends only with its job.
-    async fn keep_registered(self: Rc<Self>, life: Life) {
+    ///
+    /// `stored` is the metadata that the data directory held at startup.
+    async fn keep_registered(self: Rc<Self>, life: Life, stored: Rc<Catalog>) {
         let lacking = self.lacking().await;
+        // A topic may have been made durable while this broker was down.
+        let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
+        let was_relaxed: BTreeSet<_> = relaxed.map(|entry| entry.topic.id).collect();
+        drop(stored);
         let mut said = None;
         loop {
             let followed = self.followed.wait();
             let next = |catalog: &Catalog| {
-                let is_relaxed =
-                    |id| catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed());
-                let may_lack =
-                    |key: PartitionKey| lacking.contains(&key) || life.unclean && is_relaxed(key.topic);
-                register_records(catalog.image(), &life, may_lack)
+                let is_relaxed = |id| {
+                    was_relaxed.contains(&id)
+                        || catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed())
+                };
+                // A directory that missed an incarnation of its own broker is an older copy.
+                let registered = catalog.image().incarnation(life.node);
+                let is_rolled_back = registered.is_some_and(|id| !self.node.incarnations.contains(&id))
+                    && !planted(Bug::TrustRestartedReplica);
+                let may_lack = |key: PartitionKey| {
+                    is_rolled_back || lacking.contains(&key) || life.unclean && is_relaxed(key.topic)
+                };
+                register_records(catalog.image(), &life, may_lack, |node| self.is_there(node))
             };
             let has_begun = next(&self.catalog()).is_empty();
             if has_begun || self.control().leaves.get() || self.ails(self.node.id) {
@@ -172,7 +184,7 @@ impl<R: Runtime> Core<R> {
     async fn watch_brokers(self: Rc<Self>) {
         // Of each life of a broker that is not fenced: since when it is there, and when it was last.
         let mut lives: BTreeMap<(NodeId, Uuid), (Instant, Instant)> = BTreeMap::new();
-        let (mut preferred, mut all_led) = (self.monotonic(), None);
+        let mut preferred = self.monotonic();
         let mut looked = self.monotonic();
         // Whose disk is slow, and since when that is known.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
@@ -224,35 +236,6 @@ impl<R: Runtime> Core<R> {
                 self.fence(node, incarnation).await;
                 lives.remove(&(node, incarnation));
             }
-            self.elect_leaders(&mut all_led).await;
-        }
-    }
-
-    /// Gives partitions without a leader to in-sync replicas that are there. `all_led` is what the last look was made on that found
-    /// none: nothing is to be looked for before that changes.
-    async fn elect_leaders(self: &Rc<Self>, all_led: &mut Option<Seen>) {
-        let next = |catalog: &Catalog| elect_records(catalog.image(), |node| self.is_there(node));
-        let catalog = self.catalog();
-        let there = catalog.image().brokers().map(|(node, _)| node).filter(|node| self.is_there(*node));
-        let seen = (catalog.image().position(), there.collect());
-        if all_led.as_ref() == Some(&seen) {
-            return;
-        }
-        if next(&catalog).is_empty() {
-            *all_led = Some(seen);
-            return;
-        }
-        // A broker that registers takes what it led itself, with its next change.
-        self.runtime.sleep(LOOK_EVERY).await;
-        let elected = self.change_here(Cause::Unled, |catalog| {
-            let records = next(catalog);
-            let partitions = records.len();
-            (records, partitions)
-        });
-        match elected.await {
-            Ok(0) => {}
-            Ok(partitions) => tracing::info!(partitions, "partitions without a leader have one again"),
-            Err(error) => tracing::warn!("partitions stay without a leader: {error}"),
         }
     }
 
@@ -272,7 +255,10 @@ impl<R: Runtime> Core<R> {
     pub(super) fn is_there(&self, node: NodeId) -> bool {
         let session = self.catalog().image().session(node).copied();
         let hears = || session.is_none_or(|session| self.peers.hears(node, session.incarnation));
-        !self.ails(node) && (node == self.node.id || hears())
+        // Until this process registers, the ISRs that name this broker describe the log of the previous one.
+        let is_self = node == self.node.id
+            && session.is_none_or(|session| session.incarnation == self.node.incarnation);
+        !self.ails(node) && (is_self || hears())
     }
 
     /// Fences a life of a broker, once: it may be there again, and registered, before this broker hears that it was fenced.

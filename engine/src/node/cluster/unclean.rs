@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::changed::Cause;
-use super::word::{Reaches, Word};
+use super::log_query::ReplicaLogs;
 use crate::base::{Instant, NodeId, PartitionKey};
 use crate::controller::{
-    Context, Loss, Reach, Refused, Survivors, Unled, elect_unclean, unclean_records, uncleanly, unled_of,
+    Context, Loss, Refused, Survivors, elect_unclean, unclean_records, uncleanly, unled_of,
 };
 use crate::io::Runtime;
 use crate::metadata::Position;
@@ -27,14 +27,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A broker that is away for so long counts as lost.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(9);
 
-/// Who does not say by then how far it goes leads only where nobody does.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
-
 /// What a look was made on: the metadata, who was lost, and who could lead.
 type Seen = (Position, BTreeSet<NodeId>, BTreeSet<NodeId>);
-
-/// How far each replica goes that said so.
-type Known = BTreeMap<(PartitionKey, NodeId), Reach>;
 
 impl<R: Runtime> Core<R> {
     /// The quorum's leader looks for partitions that nobody in sync leads any more, of topics that allow others to. It ends only with
@@ -73,7 +67,7 @@ impl<R: Runtime> Core<R> {
                 all_led = Some(state);
                 continue;
             }
-            let (reaches, keys) = (self.learn_reaches(&unled).await, unled.iter().map(|(key, _)| *key));
+            let (reaches, keys) = (self.query_logs(&unled).await, unled.iter().map(|(key, _)| *key));
             let keys: Vec<PartitionKey> = keys.collect();
             let elected = self.change_here(Cause::Unclean, |catalog| {
                 self.with_survivors(&reaches, |survivors| unclean_records(catalog.image(), &keys, survivors))
@@ -96,7 +90,7 @@ impl<R: Runtime> Core<R> {
         asked: Vec<(Arc<str>, i32)>,
     ) -> Result<Vec<Result<(), Refused>>, ControlError> {
         let unled = unled_of(self.catalog().image(), &asked, |node| self.may_begin(node));
-        let reaches = self.learn_reaches(&unled).await;
+        let reaches = self.query_logs(&unled).await;
         let decide = |catalog: &Catalog| {
             let context =
                 Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
@@ -110,14 +104,19 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Whether a broker may be given something to lead: it is there, and does not stop.
-    fn may_begin(&self, node: NodeId) -> bool {
+    pub(super) fn may_begin(&self, node: NodeId) -> bool {
         self.is_there(node) && !(node == self.node.id && self.control().leaves.get())
     }
 
-    fn with_survivors<T>(&self, reaches: &Known, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
+    fn with_survivors<T>(&self, reaches: &ReplicaLogs, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
         decide(Survivors {
             is_there: &|node| self.may_begin(node),
-            reach: &|key, node| reaches.get(&(key, node)).copied(),
+            reach: &|key, node| {
+                reaches
+                    .get(&(key, node))
+                    .filter(|log| log.is_writable)
+                    .map(|log| (log.last_epoch, log.log_end))
+            },
         })
     }
 
@@ -138,82 +137,4 @@ impl<R: Runtime> Core<R> {
             );
         }
     }
-
-    /// Asks each replica that could lead how far it goes.
-    async fn learn_reaches(self: &Rc<Self>, unled: &[Unled]) -> Known {
-        let (mut wanted, mut found): (BTreeMap<NodeId, Vec<PartitionKey>>, _) = Default::default();
-        for (key, nodes) in unled {
-            nodes.iter().for_each(|node| wanted.entry(*node).or_default().push(*key));
-        }
-        let control = self.control();
-        let mut questions = Vec::new();
-        for (node, keys) in wanted {
-            if node == self.node.id {
-                let own = self.reaches(keys).await;
-                note(&mut found, node, own);
-                continue;
-            }
-            let question = control.questions.get() + 1;
-            control.questions.set(question);
-            if self.peers.send(node, Word::Reach { question, keys }.encode()).is_ok() {
-                control.reaches.borrow_mut().insert(question, None);
-                questions.push((question, node));
-            }
-        }
-        let give_up = self.monotonic().after(ANSWERED_WITHIN);
-        loop {
-            let news = control.news.wait();
-            let waits = questions.iter().any(|(question, _)| control.reaches.borrow()[question].is_none());
-            let now = self.monotonic();
-            if !waits || now >= give_up {
-                break;
-            }
-            self.within(give_up.since(now), news).await;
-        }
-        for (question, node) in questions {
-            let told = control.reaches.borrow_mut().remove(&question).flatten();
-            note(&mut found, node, told.unwrap_or_default());
-        }
-        found
-    }
-
-    pub(super) fn take_reaches(&self, question: u64, reaches: Reaches) {
-        if let Some(waits) = self.control().reaches.borrow_mut().get_mut(&question) {
-            *waits = Some(reaches);
-        }
-        self.control().news.notify();
-    }
-
-    pub(super) async fn tell_reaches(self: Rc<Self>, to: NodeId, question: u64, keys: Vec<PartitionKey>) {
-        let reaches = self.reaches(keys).await;
-        // Whoever asks does without the answer where the way there is cut.
-        let _ = self.peers.send(to, Word::Reaches { question, reaches }.encode());
-    }
-
-    /// How far the replicas here go that can be written.
-    async fn reaches(self: &Rc<Self>, keys: Vec<PartitionKey>) -> Reaches {
-        let (catalog, mut by_core): (_, BTreeMap<_, Vec<PartitionKey>>) = (self.catalog(), BTreeMap::new());
-        for key in keys {
-            if let Some(state) = catalog.image().partition(key).filter(|state| self.node.holds(state)) {
-                by_core.entry(self.node.core_of(state)).or_default().push(key);
-            }
-        }
-        let mut all = Vec::new();
-        for (core, keys) in by_core {
-            let reaches = self.call(core, |core| async move {
-                let reach = |key: PartitionKey| {
-                    let can_lead = !core.shard.is_fenced(key) && !core.shard.has_failed_file(key);
-                    let ends = core.shard.replica_ends(key).filter(|_| can_lead)?;
-                    Some((key, (ends.last_epoch, ends.log_end)))
-                };
-                keys.into_iter().filter_map(reach).collect::<Vec<_>>()
-            });
-            all.extend(reaches.await);
-        }
-        all
-    }
-}
-
-fn note(found: &mut Known, node: NodeId, reaches: Reaches) {
-    found.extend(reaches.into_iter().map(|(key, reach)| ((key, node), reach)));
 }

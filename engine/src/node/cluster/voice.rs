@@ -135,6 +135,7 @@ impl<R: Runtime> Core<R> {
                     | Word::Described { .. }
                     | Word::Reach { .. }
                     | Word::Reaches { .. }
+                    | Word::LogReports { .. }
                     | Word::Confirm { .. }
                     | Word::Confirmed { .. }
                     | Word::Mark { .. }
@@ -172,9 +173,10 @@ impl<R: Runtime> Core<R> {
                 }
                 Ok(Word::Described { question, quorum }) => self.take_description(question, quorum),
                 Ok(Word::Reach { question, keys }) => {
-                    self.runtime.spawn(self.clone().tell_reaches(from, question, keys));
+                    self.runtime.spawn(self.clone().respond_with_logs(from, question, keys));
                 }
                 Ok(Word::Reaches { question, reaches }) => self.take_reaches(question, reaches),
+                Ok(Word::LogReports { question, reports }) => self.take_log_reports(question, reports),
                 Ok(Word::Confirm { question, confirm }) => {
                     self.runtime.spawn(self.clone().answer_confirm(from, question, confirm));
                 }

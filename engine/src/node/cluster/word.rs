@@ -17,6 +17,7 @@
 //! | 14 | described | u64 question · u64 term, u64 committed index · list of {i32 node, uuid directory, u64 end} voters · list of {i32 node, u64 end} observers |
 //! | 15 | reach | u64 question · list of {topic uuid, i32 partition}: how far do these replicas go? |
 //! | 16 | reaches | u64 question · list of {topic uuid, i32 partition, i32 epoch of the last record, i64 end}, of those that could be written |
+//! | 24 | log reports | u64 question · [reports](super::log_report): replaces 16 from protocol version 4 on |
 //! | 17 | confirm | u64 question · string transactional id · u64 producer id, u16 epoch · u8: 0 are they part of its transaction, 1 make them so · list of {string topic, i32 partition} |
 //! | 18 | confirmed | u64 question · i32 leader epoch of the coordinator, −1 if none was asked · list of i16 error codes, one for each partition |
 //! | 19 | mark | u64 question · u64 producer id, u16 epoch, i32 epoch of its coordinator, u8 is committed, u8 transaction.version · list of {topic uuid, i32 partition}: the producer's transaction ends there |
@@ -28,6 +29,7 @@
 use bytes::Bytes;
 use wire::ErrorCode;
 
+use super::log_report::{LogReports, put_reports, take_reports};
 use super::news::{NEWS, NO_LEADER, Written};
 use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 use crate::controller::Reach;
@@ -98,6 +100,8 @@ pub enum Word {
     Reach { question: u64, keys: Vec<PartitionKey> },
     /// How far the replicas go that the asked broker has.
     Reaches { question: u64, reaches: Reaches },
+    /// The same, with high watermarks.
+    LogReports { question: u64, reports: LogReports },
     /// Whether partitions belong to a transaction that the asked broker coordinates.
     Confirm { question: u64, confirm: Confirm },
     /// For each of them.
@@ -290,6 +294,10 @@ impl Word {
                     out.extend_from_slice(&end.0.to_be_bytes());
                 });
             }
+            Word::LogReports { question, reports } => {
+                put(24, &[*question]);
+                put_reports(&mut out, reports);
+            }
             Word::Confirm { question, confirm } => {
                 put(17, &[*question]);
                 put_string(&mut out, &confirm.transactional_id);
@@ -429,6 +437,7 @@ impl Word {
                 r.end()?;
                 Ok(Word::Reaches { question, reaches })
             }
+            24 => Ok(Word::LogReports { question: r.u64()?, reports: take_reports(r)? }),
             17 => {
                 let (question, transactional_id) = (r.u64()?, r.string()?);
                 let producer = Producer { id: r.i64()?, epoch: r.u16()? as i16 };

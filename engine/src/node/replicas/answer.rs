@@ -10,6 +10,7 @@ use crate::base::{Bug, Offset, planted};
 use crate::io::Runtime;
 use crate::node::cluster::word::Word;
 use crate::node::core::Core;
+use crate::peer::Protocols;
 use crate::replica::{Copied, What};
 use crate::shard::DeleteRecords;
 
@@ -77,6 +78,14 @@ impl<R: Runtime> Core<R> {
             let durable = self.shard.replica_ends(told.key).map_or(Offset::ZERO, |ends| ends.durable);
             if let What::Taken(end) = &mut told.what {
                 *end = durable.min(*end);
+            }
+        }
+        for told in copied.told.iter_mut().filter(|told| matches!(told.what, What::Ahead(_))) {
+            if self.peers.protocol_to(place) < Protocols::REPLICA_RECOVERY {
+                told.what = What::Refused;
+            }
+            if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
+                tracing::warn!(partition = %told.key, suppressed, "refused to truncate committed records that the leader lacks");
             }
         }
         let word = Word::Copied(copied);

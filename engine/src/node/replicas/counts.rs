@@ -64,6 +64,8 @@ mod tests {
             core: CoreId(0),
             reassignment: None,
             unclean_epoch: None,
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
         }
     }
 

@@ -7,7 +7,6 @@ use super::state::{Answer, Inbox, Place, Start};
 use crate::base::{Bug, LeaderEpoch, PartitionKey, planted};
 use crate::io::Runtime;
 use crate::node::core::Core;
-use crate::node::purgatory::produce::Lack;
 use crate::partition::Role;
 use crate::record::{BatchHeader, crc_matches};
 use crate::replica::{Copied, Copies, Copy, Manner, Told, What};
@@ -130,11 +129,16 @@ impl<R: Runtime> Core<R> {
             tracing::warn!(partition = %key, %error, "what has come of a leader's segment was not adopted");
             return REFUSED;
         }
-        if matches!(copy.manner, Manner::Cut | Manner::Anew)
-            && let Err(error) = Box::pin(self.make_fit(copy)).await
-        {
-            tracing::warn!(partition = %key, from = from.0, %error, "a log was not made to fit its leader's");
-            return REFUSED;
+        if matches!(copy.manner, Manner::Cut | Manner::Anew) {
+            if let Some(offset) = self.committed_divergence(copy) {
+                return (What::Ahead(offset), None);
+            }
+            let Some(before) = self.shard.replica_ends(key) else { return REFUSED };
+            if let Err(error) = Box::pin(self.make_fit(copy)).await {
+                tracing::warn!(partition = %key, from = from.0, %error, "a log was not made to fit its leader's");
+                return REFUSED;
+            }
+            self.log_truncated_commits(key, before);
         }
         // One that only asks hears no as well: else this broker would be in sync again until the next record.
         let Some(ends) = self.shard.replica_ends(key).filter(|_| !self.shard.has_failed_file(key)) else {
@@ -201,16 +205,12 @@ impl<R: Runtime> Core<R> {
             _ => copy.from,
         };
         match copy.manner {
-            // Readers have seen what is below: no leader may lack it.
-            Manner::Cut | Manner::Anew if to < ends.high_watermark && to < ends.log_end => {
-                Err(CutError::OutOfRange { asked: to, log_start: ends.high_watermark, log_end: ends.log_end })
-            }
             Manner::Cut | Manner::Anew if to == ends.log_end && self.shard.is_fenced(key) => {
                 self.shard.cut(key, to, epoch).await
             }
             Manner::Cut if planted(Bug::NeverCut) => Ok(()),
             // The leader of an unclean election ends before this log begins.
-            Manner::Cut if copy.from < ends.log_start && self.had_unclean_election(key) => {
+            Manner::Cut | Manner::Anew if copy.from < ends.log_start && self.had_unclean_election(key) => {
                 self.shard.begin_at(key, copy.log_start.min(copy.from), epoch).await
             }
             Manner::Cut if to < ends.log_end => self.shard.cut_near(key, to, epoch).await,
@@ -220,14 +220,12 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    fn had_unclean_election(&self, key: PartitionKey) -> bool {
+    pub(super) fn had_unclean_election(&self, key: PartitionKey) -> bool {
         self.catalog().image().partition(key).is_some_and(|state| state.unclean_epoch.is_some())
     }
 
     fn step_down(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
         self.shard.set_role(key, Role::Follows, epoch);
-        if self.replicas.led.borrow_mut().remove(&key).is_some() {
-            self.give_up_on(key, Lack::Leader);
-        }
+        self.lose_role(key);
     }
 }

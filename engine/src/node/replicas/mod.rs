@@ -8,6 +8,7 @@
 //! | `follow` | what becomes of copies that come |
 //! | `answer` | when their leader is told of that |
 //! | `continuity` | a follower discards a log that the copies cannot continue |
+//! | `data_loss` | what happens when a replica turns out to lack committed records |
 //! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
@@ -21,6 +22,7 @@
 mod answer;
 mod continuity;
 pub(crate) mod counts;
+mod data_loss;
 pub(crate) mod delete;
 mod doubt;
 pub(crate) mod follow;

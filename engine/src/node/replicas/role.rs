@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, planted};
-use crate::controller::isr_records;
+use crate::base::{Bug, PartitionKey, planted};
+use crate::controller::{IsrChange, isr_records};
 use crate::io::Runtime;
-use crate::metadata::{Image, MetadataRecord};
+use crate::metadata::Image;
 use crate::node::catalog::TopicEntry;
 use crate::node::cluster::changed::Cause;
 use crate::node::core::Core;
@@ -37,6 +37,9 @@ impl<R: Runtime> Core<R> {
                         self.shard.hide(key);
                     }
                     self.shard.set_role(key, Role::Follows, state.leader_epoch);
+                    if let Some(unclean) = state.unclean_epoch {
+                        self.shard.forget_shown(key, unclean);
+                    }
                 }
             }
         }
@@ -65,10 +68,7 @@ impl<R: Runtime> Core<R> {
                 self.shard.hide(key);
             }
             self.shard.set_role(key, Role::Follows, epoch);
-            if self.replicas.led.borrow_mut().remove(&key).is_some() {
-                self.give_up_on(key, Lack::Leader);
-            }
-            return;
+            return self.lose_role(key);
         }
         self.shard.set_role(key, Role::Leads, epoch);
         if self.shard.leader_epoch(key) != Some(epoch) {
@@ -96,6 +96,8 @@ impl<R: Runtime> Core<R> {
             let led = all.get_mut(&key).expect("it was just there");
             self.replicas.stir(key, led, || now);
             led.assign(followers, now);
+            led.set_incarnations(|node| image.incarnation(node));
+            led.set_has_elr(state.holds_high_watermark());
             let in_sync_min = usize::from(entry.settings.min_insync_replicas).min(state.replication_factor());
             led.commit(&state.isr, in_sync_min, now);
         }
@@ -105,7 +107,7 @@ impl<R: Runtime> Core<R> {
         self.spread(key);
     }
 
-    /// This broker has no replica of a partition any more.
+    /// This broker no longer leads the partition, or no longer holds it.
     pub(in crate::node) fn lose_role(&self, key: PartitionKey) {
         self.replicas.led.borrow_mut().remove(&key);
         self.give_up_on(key, Lack::Leader);
@@ -151,7 +153,7 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             self.expire_produces();
-            let (now, mut wishes) = (self.monotonic(), Vec::new());
+            let (now, mut wishes, mut short_logs) = (self.monotonic(), Vec::new(), Vec::new());
             let keys = self.replicas.take_restless(now);
             for keys in keys.chunks(TENDED_AT_ONCE) {
                 let work = self.begin_work();
@@ -166,12 +168,21 @@ impl<R: Runtime> Core<R> {
                         // First: nobody joins with what is deleted since the last look.
                         led.delete(ends.log_start);
                         let wish = led.tend(now, LAG_MAX, |node| self.replicas.is_slow(node, now));
-                        wishes.extend(wish.map(|in_sync| (key, led.epoch(), in_sync)));
+                        if let Some(isr) = wish {
+                            let mut change = IsrChange::new(self.catalog().image(), key, led.epoch(), &isr);
+                            change.incomplete = led.incomplete();
+                            wishes.push(change);
+                        }
+                        short_logs
+                            .extend(led.take_missing_records().map(|missing| (key, led.epoch(), missing)));
                     }
                     self.spread(key);
                     self.replicas.let_rest(key);
                 }
                 self.fair(work).await;
+            }
+            if !short_logs.is_empty() {
+                self.runtime.spawn(self.clone().resolve_short_logs(short_logs));
             }
             if !wishes.is_empty() {
                 let core = self.clone();
@@ -180,34 +191,26 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    async fn change_in_sync(self: &Rc<Self>, wishes: Vec<(PartitionKey, LeaderEpoch, Vec<NodeId>)>) {
+    async fn change_in_sync(self: &Rc<Self>, wishes: Vec<IsrChange>) {
         let (node, asked) = (self.node.id, wishes.clone());
         // A replica that may be in sync counts until the quorum has said that it is not.
-        let changed = self.change_surely(Cause::Followers, move |catalog| {
-            let records = isr_records(catalog.image(), node, &asked);
-            let made: Vec<PartitionKey> = records.iter().filter_map(changed_partition).collect();
-            (records, made)
-        });
+        let changed = self
+            .change_surely(Cause::Followers, move |catalog| (isr_records(catalog.image(), node, &asked), ()));
         let changed = changed.await;
         if let Err(error) = &changed {
             tracing::warn!("the in-sync replicas of {} partitions stay as they are: {error}", wishes.len());
         }
-        for (key, epoch, _) in wishes {
-            let is_made = changed.as_ref().ok().map(|made| made.contains(&key));
-            if let Some(led) = self.replicas.led.borrow_mut().get_mut(&key).filter(|led| led.epoch() == epoch)
-            {
-                match is_made {
-                    Some(false) => led.refused(self.monotonic()),
-                    is_made => led.settled(is_made.is_some()),
-                }
+        let (catalog, mut all) = (self.catalog(), self.replicas.led.borrow_mut());
+        for change in wishes {
+            let Some(led) = all.get_mut(&change.key).filter(|led| led.epoch() == change.leader_epoch) else {
+                continue;
+            };
+            // A request that was granted, or overtaken by another change, needs no backoff.
+            if changed.is_ok() && !change.is_stale(catalog.image()) {
+                led.refused(self.monotonic());
+            } else {
+                led.settled(changed.is_ok());
             }
         }
-    }
-}
-
-fn changed_partition(record: &MetadataRecord) -> Option<PartitionKey> {
-    match record {
-        MetadataRecord::PartitionChanged { key, .. } => Some(*key),
-        _ => None,
     }
 }

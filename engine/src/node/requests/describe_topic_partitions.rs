@@ -125,9 +125,9 @@ fn page(
         leader_epoch: state.leader_epoch.0,
         replica_nodes: view.replicas(state, &state.replicas),
         isr_nodes: view.replicas(state, &state.isr),
-        // None are kept, and Kafka says so with empty lists: the Java client does not look for null.
-        eligible_leader_replicas: Some(Vec::new()),
-        last_known_elr: Some(Vec::new()),
+        // The Java client does not expect null for an empty list.
+        eligible_leader_replicas: Some(view.replicas(state, &state.elr)),
+        last_known_elr: Some(view.replicas(state, &state.last_known_elr)),
         offline_replicas: view.offline_replicas(state, catalog.image()),
     })
     .collect()

@@ -1,5 +1,5 @@
-//! UpdateFeatures (57): `transaction.version` alone has levels here (KIP-584, KIP-890). Any other is refused as Kafka refuses one that it
-//! does not know.
+//! UpdateFeatures (57): `transaction.version` (KIP-584, KIP-890) and `ringlog.metadata.version`. Any other feature is refused as
+//! Kafka refuses one that it does not know.
 
 use wire::ErrorCode;
 use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
@@ -7,8 +7,11 @@ use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
 use super::call::{Call, Refused};
 use super::errors;
 use super::errors::{Fault, told};
+use crate::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
 use crate::io::Runtime;
-use crate::metadata::{Image, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
+use crate::metadata::{
+    Image, METADATA_VERSION, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX,
+};
 
 /// The kind of update that only raises a level.
 const UPGRADE: i8 = 1;
@@ -49,16 +52,24 @@ async fn update<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, version: 
     for update in &request.feature_updates {
         check(call.core.catalog().image(), update, version)?;
     }
-    let Some(level) = request.feature_updates.last().map(|update| update.max_version_level as u16) else {
-        return Ok(());
-    };
-    if request.validate_only {
+    if request.validate_only || request.feature_updates.is_empty() {
         return Ok(());
     }
+    let level_of = |name| {
+        request
+            .feature_updates
+            .iter()
+            .rfind(|update| update.feature == name)
+            .map(|update| update.max_version_level)
+    };
+    let (transactions, metadata) = (level_of(TRANSACTION_VERSION), level_of(METADATA_VERSION));
     let change = call.core.change(move |catalog| {
-        let is_other = catalog.image().transaction_version() != level as i16;
-        let record = MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level };
-        (is_other.then_some(record).into_iter().collect(), ())
+        let transactions =
+            transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
+                MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
+            });
+        let metadata = metadata.and_then(|level| upgrade_record(catalog.image(), level as u8));
+        (transactions.into_iter().chain(metadata).collect(), ())
     });
     change.await.map_err(|error| errors::of_control(&error))
 }
@@ -68,8 +79,15 @@ fn check(image: &Image, update: &FeatureUpdate<'_>, version: i16) -> Result<(), 
     let refused = |why: String| {
         Err((ErrorCode::InvalidUpdateVersion, format!("{name:.249} cannot be set to {level}: {why}")))
     };
+    if name == METADATA_VERSION {
+        let now = metadata_version(image);
+        if !u16::try_from(level).is_ok_and(|level| (now..=METADATA_VERSION_MAX.into()).contains(&level)) {
+            return refused(format!("it is {now}, and can only be raised, up to {METADATA_VERSION_MAX}"));
+        }
+        return Ok(());
+    }
     if name != TRANSACTION_VERSION {
-        return refused(format!("{TRANSACTION_VERSION} is the only feature of this broker that has levels"));
+        return refused(format!("the supported features are {TRANSACTION_VERSION} and {METADATA_VERSION}"));
     }
     if !(0..=TRANSACTION_VERSION_MAX as i16).contains(&level) {
         return refused(format!("its levels are 0 to {TRANSACTION_VERSION_MAX}"));

@@ -109,13 +109,21 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
+    /// Schedules a flush of everything appended so far, including frames that are open or in flight.
+    pub(crate) fn request_flush(&self) {
+        let last = self.last_ticket().0;
+        self.inner.state.borrow_mut().journal.flush_requested = last;
+        self.flush_relaxed_if_due(self.inner.now.get());
+    }
+
     /// Relaxed writes are flushed by age here, by count in the commit itself.
     pub(crate) fn flush_relaxed_if_due(&self, now: Now) {
         let mut state = self.inner.state.borrow_mut();
         let Some(since) = state.journal.unflushed.since else { return };
         let limit = state.partitions.iter().flatten().map(|p| p.settings.flush_ms).min();
         let age = now.mono.since(since.mono).as_millis() as u64;
-        if limit.is_some_and(|limit| age >= limit) || buggify(Site::FlushRelaxed) {
+        let is_requested = state.journal.flush_mark < state.journal.flush_requested;
+        if is_requested || limit.is_some_and(|limit| age >= limit) || buggify(Site::FlushRelaxed) {
             state.journal.unflushed.due = true;
             drop(state);
             self.inner.work.notify();

@@ -62,6 +62,8 @@ pub(crate) struct JournalState<D: Disk> {
     pub(super) flush_mark: u64,
     /// Relaxed batches written since the last flush, and since when.
     pub(super) unflushed: Unflushed,
+    /// Frames up to this one must be flushed even if they hold only relaxed records.
+    pub(super) flush_requested: u64,
     /// Files before the active one that hold such batches: a flush that is to cover them flushes these, too.
     pub(super) behind: Vec<u32>,
     /// When a frame was last flushed.
@@ -101,6 +103,7 @@ impl<D: Disk> JournalState<D> {
         JournalState {
             flush_mark: next_sequence - 1,
             unflushed: Unflushed::default(),
+            flush_requested: 0,
             behind: Vec::new(),
             flushed_at: None,
             synced_all_at: None,

@@ -20,6 +20,8 @@ pub(super) fn records() -> Vec<MetadataRecord> {
         core: CoreId(3),
         reassignment: None,
         unclean_epoch: None,
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
     };
     let unclean_epoch = Some(LeaderEpoch(4));
     let moved =

@@ -1,0 +1,117 @@
+//! Asks replicas for the state of their logs before an election, and responds to such requests.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::log_report::LogReports;
+use super::word::{Reaches, Word};
+use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
+use crate::controller::{LogReport, Unled};
+use crate::io::Runtime;
+use crate::node::core::Core;
+use crate::peer::Protocols;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The report of each replica that responded.
+pub(super) type ReplicaLogs = BTreeMap<(PartitionKey, NodeId), LogReport>;
+
+impl<R: Runtime> Core<R> {
+    /// Queries the given replicas of each partition. Runs on core 0.
+    pub(super) async fn query_logs(self: &Rc<Self>, replicas: &[Unled]) -> ReplicaLogs {
+        let mut by_broker: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
+        for (key, nodes) in replicas {
+            nodes.iter().for_each(|node| by_broker.entry(*node).or_default().push(*key));
+        }
+        let local = by_broker.remove(&self.node.id).unwrap_or_default();
+        let (control, mut requests) = (self.control(), Vec::new());
+        for (node, keys) in by_broker {
+            let question = control.questions.get() + 1;
+            control.questions.set(question);
+            if self.peers.send(node, Word::Reach { question, keys }.encode()).is_ok() {
+                control.log_reports.borrow_mut().insert(question, None);
+                requests.push((question, node));
+            }
+        }
+        let local = self.report_logs(local).await;
+        let deadline = self.monotonic().after(RESPONSE_TIMEOUT);
+        loop {
+            let news = control.news.wait();
+            let waits = requests.iter().any(|(question, _)| control.log_reports.borrow()[question].is_none());
+            let now = self.monotonic();
+            if !waits || now >= deadline {
+                break;
+            }
+            self.within(deadline.since(now), news).await;
+        }
+        let remote = requests.into_iter().filter_map(|(question, node)| {
+            Some((node, control.log_reports.borrow_mut().remove(&question)??))
+        });
+        let all = remote.chain([(self.node.id, local)]);
+        all.flat_map(|(node, reports)| reports.into_iter().map(move |(key, log)| ((key, node), log)))
+            .collect()
+    }
+
+    pub(super) fn take_log_reports(&self, question: u64, reports: LogReports) {
+        if let Some(response) = self.control().log_reports.borrow_mut().get_mut(&question) {
+            *response = Some(reports);
+        }
+        self.control().news.notify();
+    }
+
+    /// Accepts the response of an older broker, which reports only where its writable logs end.
+    pub(super) fn take_reaches(&self, question: u64, reaches: Reaches) {
+        let (leader_epoch, high_watermark) = (LeaderEpoch(i32::MAX), Offset::ZERO);
+        let reports = reaches.into_iter().map(|(key, (last_epoch, log_end))| {
+            (key, LogReport { leader_epoch, last_epoch, log_end, high_watermark, is_writable: true })
+        });
+        self.take_log_reports(question, reports.collect());
+    }
+
+    pub(super) async fn respond_with_logs(
+        self: Rc<Self>,
+        to: NodeId,
+        question: u64,
+        keys: Vec<PartitionKey>,
+    ) {
+        let reports = self.report_logs(keys).await;
+        let response = if self.peers.protocol_to((to, CoreId(0))) >= Protocols::REPLICA_RECOVERY {
+            Word::LogReports { question, reports }
+        } else {
+            let writable = reports.into_iter().filter(|(_, log)| log.is_writable);
+            let reaches = writable.map(|(key, log)| (key, (log.last_epoch, log.log_end))).collect();
+            Word::Reaches { question, reaches }
+        };
+        // The requester times out if the connection is down.
+        let _ = self.peers.send(to, response.encode());
+    }
+
+    async fn report_logs(self: &Rc<Self>, keys: Vec<PartitionKey>) -> LogReports {
+        let (catalog, mut by_core): (_, BTreeMap<_, Vec<PartitionKey>>) = (self.catalog(), BTreeMap::new());
+        for key in keys {
+            if let Some(state) = catalog.image().partition(key).filter(|state| self.node.holds(state)) {
+                by_core.entry(self.node.core_of(state)).or_default().push(key);
+            }
+        }
+        let mut all = Vec::new();
+        for (core, keys) in by_core {
+            let reports = self.call(core, |core| async move {
+                keys.into_iter().filter_map(|key| Some((key, core.report_log(key)?))).collect::<Vec<_>>()
+            });
+            all.extend(reports.await);
+        }
+        all
+    }
+
+    fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
+        let ends = self.shard.replica_ends(key)?;
+        Some(LogReport {
+            leader_epoch: self.shard.leader_epoch(key)?,
+            last_epoch: ends.last_epoch,
+            log_end: ends.log_end,
+            high_watermark: self.shard.committed_end(key),
+            is_writable: !self.shard.is_fenced(key) && !self.shard.has_failed_file(key),
+        })
+    }
+}

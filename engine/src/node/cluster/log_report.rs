@@ -1,0 +1,60 @@
+//! The encoding of log reports: a list of {topic uuid, i32 partition, i32 leader epoch, i32 epoch of the last record,
+//! i64 log end, i64 high watermark, u8 is writable}.
+
+use crate::base::{LeaderEpoch, PartitionKey};
+use crate::controller::LogReport;
+use crate::metadata::bytes::{Malformed, Reader, put_list};
+use crate::replica::{put_key, take_key, take_offset};
+
+const REPORT_BYTES: usize = 20 + 4 + 4 + 8 + 8 + 1;
+
+/// One broker's reports.
+pub(crate) type LogReports = Vec<(PartitionKey, LogReport)>;
+
+pub(super) fn put_reports(out: &mut Vec<u8>, reports: &[(PartitionKey, LogReport)]) {
+    put_list(out, reports, |out, (key, report)| {
+        put_key(out, *key);
+        out.extend_from_slice(&report.leader_epoch.0.to_be_bytes());
+        out.extend_from_slice(&report.last_epoch.0.to_be_bytes());
+        out.extend_from_slice(&report.log_end.0.to_be_bytes());
+        out.extend_from_slice(&report.high_watermark.0.to_be_bytes());
+        out.push(report.is_writable.into());
+    });
+}
+
+/// Reads the rest of a message.
+pub(super) fn take_reports(mut r: Reader<'_>) -> Result<LogReports, Malformed> {
+    let reports = r.list(REPORT_BYTES, |r| {
+        let key = take_key(r)?;
+        let report = LogReport {
+            leader_epoch: LeaderEpoch(r.i32()?),
+            last_epoch: LeaderEpoch(r.i32()?),
+            log_end: take_offset(r)?,
+            high_watermark: take_offset(r)?,
+            is_writable: r.u8()? != 0,
+        };
+        Ok((key, report))
+    })?;
+    r.end().map(|()| reports)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::Offset;
+
+    #[test]
+    fn reports_round_trip_and_truncated_ones_are_rejected() {
+        let report = LogReport {
+            leader_epoch: LeaderEpoch(4),
+            last_epoch: LeaderEpoch(-1),
+            log_end: Offset(9),
+            high_watermark: Offset(7),
+            is_writable: true,
+        };
+        let (reports, mut bytes) = (vec![(PartitionKey::default(), report)], Vec::new());
+        put_reports(&mut bytes, &reports);
+        assert_eq!(take_reports(Reader(&bytes)), Ok(reports));
+        assert!((0..bytes.len()).all(|end| take_reports(Reader(&bytes[..end])).is_err()));
+    }
+}
