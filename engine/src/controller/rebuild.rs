@@ -1,5 +1,6 @@
 //! Takes a corrupt replica out of service so that it can be rebuilt from an intact one.
 
+use super::eligible::exclude;
 use super::membership::next_state;
 use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
@@ -38,6 +39,7 @@ impl ReplicaRebuild {
             return None;
         }
         let mut state = next_state(old, isr, Some(self.source));
+        exclude(&mut state, self.corrupt);
         state.leader_epoch = self.next_epoch();
         Some(MetadataRecord::PartitionChanged { key: self.key, state })
     }

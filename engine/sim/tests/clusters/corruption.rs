@@ -109,6 +109,15 @@ fn every_kind_of_partition_file_heals() {
 }
 
 #[test]
+fn journals_and_checkpoints_heal() {
+    for shut_down in [Cluster::kill, stop] {
+        let mut baseline = Baseline::new(shut_down);
+        let files = ["checkpoint-", "journal-"].map(|kind| baseline.files(&baseline.core_dir, kind));
+        baseline.check_every_corruption(&files.concat());
+    }
+}
+
+#[test]
 fn files_that_stop_a_standalone_broker_heal() {
     let mut baseline = Baseline::new(Cluster::kill);
     let [checkpoints, journals] =

@@ -136,3 +136,29 @@ fn an_isr_change_does_not_undo_a_later_change() {
     cluster.begin(&life(2, 1), false);
     assert_eq!(isr_records(&cluster.image, NodeId(1), &shrink), []);
 }
+
+fn rebuild(cluster: &Cluster, key: PartitionKey, corrupt: i32, source: i32) -> Option<MetadataRecord> {
+    let rebuild =
+        ReplicaRebuild { key, epoch: LeaderEpoch(0), corrupt: NodeId(corrupt), source: NodeId(source) };
+    rebuild.record(&cluster.image, cluster.min_isr)
+}
+
+#[test]
+fn a_replica_that_is_being_rebuilt_cannot_be_elected() {
+    let (mut cluster, key) = with_elr(2);
+    cluster.fence(&life(3, 1), &[1, 2]);
+    assert_eq!(rebuild(&cluster, key, 1, 3), None, "the source is out of sync");
+    assert_eq!(rebuild(&cluster, key, 2, 1), None, "a follower keeps the ISR at its minimum");
+    cluster.apply(rebuild(&cluster, key, 1, 2).as_slice());
+    assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]));
+    assert!(cluster.state(key).elr.is_empty() && cluster.state(key).last_known_elr.is_empty());
+}
+
+#[test]
+fn a_follower_is_only_rebuilt_from_the_leader_of_the_verified_epoch() {
+    let (mut cluster, key) = with_elr(1);
+    assert_eq!(rebuild(&cluster, key, 2, 3), None);
+    cluster.apply(rebuild(&cluster, key, 2, 1).as_slice());
+    assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 3]));
+    assert_eq!(rebuild(&cluster, key, 3, 1), None);
+}

@@ -28,11 +28,12 @@ impl<R: Runtime> Core<R> {
     /// to know whether any replica has the range.
     pub(super) fn request_verification(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[Place]) {
         let catalog = self.catalog();
-        let Some((state, ends)) = catalog.image().partition(key).zip(self.shard.replica_ends(key)) else {
+        let Some(state) = catalog.image().partition(key) else {
             return;
         };
         let epoch = state.leader_epoch;
-        let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark: ends.high_watermark };
+        let request =
+            VerifyLogRequest { key, epoch, corrupt_offset, high_watermark: self.shard.committed_end(key) };
         for &peer in peers {
             let rebuild = ReplicaRebuild { key, epoch, corrupt: self.node.id, source: peer.0 };
             if self.node.leads(state) || rebuild_record(&catalog, &rebuild).is_some() {

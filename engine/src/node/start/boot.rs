@@ -183,6 +183,6 @@ fn settings_of(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
 fn loss_policy(node: &Node, image: &Image) -> LossPolicy {
     let mut hosted = image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.holds(state));
     let is_replicated = image.sessions().any(|(other, _)| other != node.id)
-        && hosted.all(|(_, state)| state.isr.iter().any(|&other| other != node.id));
+        && hosted.all(|(_, state)| state.eligible().any(|other| other != node.id));
     if is_replicated && !node.read_only { LossPolicy::Replicate } else { LossPolicy::Refuse }
 }

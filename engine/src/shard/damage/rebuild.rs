@@ -3,9 +3,6 @@
 use super::examine::Look;
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
 use crate::io::Disk;
-use crate::partition::assignment::Role;
-use crate::partition::shown::Shown;
-use crate::partition::stored::PartitionState;
 use crate::shard::cleaner::swap::CHECKPOINTS;
 use crate::shard::cut::CutError;
 use crate::shard::reads::fetched::FetchError;
@@ -66,35 +63,10 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// As [`Shard::cut`].
     pub(crate) async fn discard_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<(), CutError> {
-        let slot = self.rest(key).await?;
-        let discarded = self.discard_quiesced(slot, key, epoch).await;
-        self.end_rest(slot);
-        discarded?;
+        self.reset_log(key, Offset::ZERO, epoch).await?;
         // The rebuilt segments reuse file names, so neither checkpoint should describe the old ones.
         for _ in 0..CHECKPOINTS {
             self.take_checkpoint().await?;
-        }
-        Ok(())
-    }
-
-    async fn discard_quiesced(
-        &self,
-        slot: u32,
-        key: PartitionKey,
-        epoch: LeaderEpoch,
-    ) -> Result<(), CutError> {
-        let mut empty = PartitionState::new(key, epoch);
-        empty.epochs = Default::default();
-        {
-            let partition = self.hosted(key).map_err(|_| CutError::UnknownPartition)?;
-            if partition.role != Role::Follows {
-                return Err(CutError::StaleEpoch { asked: epoch, current: partition.leader_epoch });
-            }
-            (empty.generation, empty.gaps) = (partition.generation + 1, partition.gaps);
-        }
-        self.put_state(slot, empty, epoch, |_| true).await?;
-        if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
-            (partition.shown_before, partition.shown_in_journal) = (Shown::default(), Shown::default());
         }
         Ok(())
     }

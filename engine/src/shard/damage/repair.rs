@@ -262,3 +262,30 @@ fn refused(error: FetchError) -> RepairError {
         _ => RepairError::UnknownPartition,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::{LeaderEpoch, ProducerEpoch, ProducerId};
+    use crate::record::{BatchBuilder, Codec, gap_batch};
+
+    fn batch(offset: i64, is_transactional: bool) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(1), ProducerEpoch(0), 0);
+        builder.set_transactional(is_transactional);
+        builder.push(1, Some(b"key"), None, &[]);
+        let mut batch = builder.finish();
+        BatchHeader::peek_mut(&mut batch).unwrap().stamp(Offset(offset), LeaderEpoch(0));
+        batch
+    }
+
+    #[test]
+    fn a_partial_piece_must_be_dense_and_outside_transactions() {
+        let emptied = gap_batch(Offset(6), Offset(7), LeaderEpoch(0));
+        for (second, fits) in
+            [(batch(6, false), true), (batch(7, false), false), (batch(6, true), false), (emptied, false)]
+        {
+            assert_eq!(is_independent_of_compaction(&[batch(5, false), second].concat(), Offset(5)), fits);
+        }
+    }
+}
