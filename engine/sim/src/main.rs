@@ -1,14 +1,14 @@
 //! `ringlog-sim`: runs seeds for as long as one likes, and makes small what fails.
 //!
 //! ```text
-//! cargo run --release -p sim -- --for 1h              seeds 0, 1, 2 … on all cores
-//! cargo run --release -p sim -- --seed 42 --trace     one of them, told as it happens
-//! cargo run --release -p sim -- --seed 42 --keep 3-7,9    only those of its acts
-//! cargo run --release -p sim -- --seed 42 --every-step    its first acts, stopped at each step of the disk
-//! cargo run --release -p sim -- --frames              whole brokers, whose clients send Kafka's frames
-//! cargo run --release -p sim -- --quorum              metadata quorums alone
-//! cargo run --release -p sim -- --cluster             three brokers that replicate partitions
-//! cargo run --release -p sim -- --transactions        producers with transactions, and who reads committed records
+//! cargo run --profile sim -p sim -- --for 1h              seeds 0, 1, 2 … on all cores
+//! cargo run --profile sim -p sim -- --seed 42 --trace     one of them, told as it happens
+//! cargo run --profile sim -p sim -- --seed 42 --keep 3-7,9    only those of its acts
+//! cargo run --profile sim -p sim -- --seed 42 --every-step    its first acts, stopped at each step of the disk
+//! cargo run --profile sim -p sim -- --frames              whole brokers, whose clients send Kafka's frames
+//! cargo run --profile sim -p sim -- --quorum              metadata quorums alone
+//! cargo run --profile sim -p sim -- --cluster             three brokers that replicate partitions
+//! cargo run --profile sim -p sim -- --transactions        producers with transactions, and who reads committed records
 //! ```
 
 use std::process::{Command, ExitCode, Stdio};
@@ -16,12 +16,15 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
+use engine::base::Bug;
+use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::keep::Keep;
 use sim::run::plan::Plan;
 use sim::run::search::{cores, search, stop_everywhere, try_plan};
 use sim::run::shrink::{kind, shrink};
 use sim::run::{Planned, broker, cluster, transactions};
+use tracing_subscriber::fmt::format::Writer;
 
 /// Simulated machines that crash: every seed is one, and the same for ever.
 #[derive(Parser, Debug)]
@@ -54,16 +57,34 @@ struct Args {
     /// Run metadata quorums alone
     #[arg(long, conflicts_with_all = ["rough", "frames"])]
     quorum: bool,
-    /// Run clusters of three brokers
+    /// Run clusters of up to five brokers, each seed with a random subset of features and faults
     #[arg(long, conflicts_with_all = ["rough", "frames", "quorum"])]
     cluster: bool,
+    /// Enable these cluster features in every seed
+    #[arg(long, value_name = "FEATURES", value_delimiter = ',', requires = "cluster")]
+    with: Vec<Feature>,
+    /// Disable these cluster features in every seed
+    #[arg(
+        long,
+        value_name = "FEATURES",
+        value_delimiter = ',',
+        requires = "cluster",
+        hide_possible_values = true
+    )]
+    without: Vec<Feature>,
+    /// Disable every cluster feature that --with does not name
+    #[arg(long, requires = "cluster", conflicts_with = "without")]
+    only: bool,
+    /// Plant this `engine::base::Bug`; needs a build with debug assertions
+    #[arg(long, value_name = "BUG", value_parser = bug, conflicts_with = "every_step")]
+    plant: Option<Bug>,
     /// Run producers with transactions over one machine's storage
     #[arg(long, conflicts_with_all = ["frames", "quorum", "cluster"])]
     transactions: bool,
     /// Stop the load of the seed, and its recovery, before and after every step that changes the disk
     #[arg(long, conflicts_with_all = ["rough", "frames", "quorum", "cluster", "transactions", "keep", "trace"])]
     every_step: bool,
-    /// Go on behind a seed that fails, and list them all; needs a build that unwinds (`--profile fuzz`)
+    /// Go on behind a seed that fails, and list them all; needs a build that unwinds (`--profile sim`)
     #[arg(long, conflicts_with_all = ["every_step", "keep", "trace"])]
     all: bool,
     /// Tell what happens in the seed as it happens
@@ -85,9 +106,19 @@ fn time(text: &str) -> Result<Duration, String> {
     }
 }
 
+fn bug(name: &str) -> Result<Bug, String> {
+    if !cfg!(all(feature = "planted", debug_assertions)) {
+        return Err("this build has no planted bugs; use a profile with debug assertions".to_owned());
+    }
+    let bug = Bug::ALL.iter().find(|bug| format!("{bug:?}") == name);
+    bug.copied().ok_or_else(|| format!("expected one of {:?}", Bug::ALL))
+}
+
 /// Which worlds seeds stand for.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Kind {
+    overrides: FeatureOverrides,
+    plant: Option<Bug>,
     rough: bool,
     recycled: bool,
     relaxed: bool,
@@ -98,13 +129,15 @@ struct Kind {
 }
 
 impl Kind {
-    /// The plan of a seed.
-    fn plan(self, seed: u64) -> Box<dyn Planned> {
+    /// The plan of a seed. Also plants the chosen bug on the calling thread.
+    fn plan(&self, seed: u64) -> Box<dyn Planned> {
+        #[cfg(all(feature = "planted", debug_assertions))]
+        engine::base::plant(self.plant);
         if self.quorum {
             return Box::new(sim::quorum::Plan::of(seed));
         }
         if self.cluster {
-            return Box::new(cluster::plan::Plan::of(seed));
+            return Box::new(cluster::plan::Plan::with(seed, &self.overrides));
         }
         if self.transactions {
             let plan = if self.rough { transactions::Plan::rough } else { transactions::Plan::of };
@@ -125,7 +158,7 @@ impl Kind {
     }
 
     /// The options that ask for it.
-    fn flags(self) -> impl Iterator<Item = &'static str> {
+    fn flags(&self) -> impl Iterator<Item = String> {
         let flags = [
             ("--rough", self.rough),
             ("--recycled", self.recycled),
@@ -135,14 +168,26 @@ impl Kind {
             ("--cluster", self.cluster),
             ("--transactions", self.transactions),
         ];
-        flags.into_iter().filter(|(_, is_on)| *is_on).map(|(flag, _)| flag)
+        let list = |flag: &str, features: &[Feature]| {
+            let values = features.iter().filter_map(Feature::to_possible_value);
+            let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
+            (!names.is_empty()).then(|| format!("{flag}={}", names.join(",")))
+        };
+        let plant = self.plant.map(|bug| format!("--plant={bug:?}"));
+        let options = [list("--with", &self.overrides.on), list("--without", &self.overrides.off), plant];
+        let flags = flags.into_iter().filter(|(_, is_on)| *is_on).map(|(flag, _)| flag.to_owned());
+        flags.chain(options.into_iter().flatten())
     }
 }
 
 impl Args {
     fn kind(&self) -> Kind {
-        let Args { rough, recycled, relaxed, frames, quorum, cluster, transactions, .. } = *self;
-        Kind { rough, recycled, relaxed, frames, quorum, cluster, transactions }
+        let Args { rough, recycled, relaxed, frames, quorum, cluster, transactions, plant, .. } = *self;
+        let overrides = match self.only {
+            true => FeatureOverrides::only(&self.with),
+            false => FeatureOverrides { on: self.with.clone(), off: self.without.clone() },
+        };
+        Kind { overrides, plant, rough, recycled, relaxed, frames, quorum, cluster, transactions }
     }
 }
 
@@ -179,6 +224,9 @@ fn one(args: &Args) -> ExitCode {
         println!("FAILED panic: {}", told(panic));
         std::process::exit(1);
     }));
+    if args.trace && args.cluster {
+        print_broker_logs();
+    }
     let outcome = sim::run::run(&*args.kind().plan(args.seed), args.keep.as_ref(), args.trace);
     println!("seed {} · hash {:016x} · {}", args.seed, outcome.hash, outcome.story);
     match outcome.failure {
@@ -188,6 +236,15 @@ fn one(args: &Args) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Adds the brokers' log lines to the trace, with the virtual time and the ID of the broker.
+fn print_broker_logs() {
+    let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |writer| {
+        let (machine, time) = sim::universe::current_step();
+        write!(writer, "{:>12.3} ms    broker {}", time.as_secs_f64() * 1e3, machine + 1)
+    };
+    tracing_subscriber::fmt().with_timer(timer).with_ansi(false).with_target(false).init();
 }
 
 fn told(panic: &std::panic::PanicHookInfo<'_>) -> String {
@@ -211,7 +268,7 @@ fn many(args: &Args) -> ExitCode {
             return;
         }
         if !FAILED.swap(true, Ordering::SeqCst) {
-            tell(SEED.get(), kind, &format!("panic: {}", told(panic)));
+            tell(SEED.get(), &kind, &format!("panic: {}", told(panic)));
             std::process::exit(1);
         }
         // Another thread tells its failure, and then ends all.
@@ -219,6 +276,7 @@ fn many(args: &Args) -> ExitCode {
             std::thread::park();
         }
     }));
+    let kind = &args.kind();
     static BEGAN: OnceLock<Instant> = OnceLock::new();
     let began = *BEGAN.get_or_init(Instant::now);
     let last = if args.time.is_some() { u64::MAX } else { args.seed.saturating_add(args.seeds) };
@@ -245,13 +303,14 @@ fn many(args: &Args) -> ExitCode {
     let rate = story.crashes as f64 / busy;
     println!("{rate:.0} cycles/s per core: {} crashes and recoveries in {busy:.2} s of CPU", story.crashes);
     for (seed, failure) in &failures {
-        println!("seed {seed} FAILED: {failure}");
+        println!("seed {seed} FAILED: {}", failure.lines().next().unwrap_or_default());
     }
     if !failures.is_empty() {
         return ExitCode::FAILURE;
     }
     let missing = match args.kind() {
         Kind { quorum: true, .. } => story.missing_by_quorum(runs),
+        Kind { overrides, .. } if !overrides.off.is_empty() => Vec::new(),
         Kind { cluster: true, .. } => story.missing_by_cluster(runs),
         Kind { transactions: true, .. } => story.missing_by_transactions(runs),
         Kind { frames: true, rough, .. } => story.missing_by_frames(runs, rough),
@@ -277,7 +336,7 @@ fn cpu_seconds() -> Option<f64> {
 
 /// Tells a failure: the seed, the acts that it needs, what they do, and how to see it again. The smaller
 /// runs are processes of their own, so that an assertion that ends one is a verdict like any other.
-fn tell(seed: u64, worlds: Kind, failure: &str) {
+fn tell(seed: u64, worlds: &Kind, failure: &str) {
     println!("seed {seed} FAILED: {failure}");
     let plan = worlds.plan(seed);
     let acts = plan.acts();
@@ -294,12 +353,12 @@ fn tell(seed: u64, worlds: Kind, failure: &str) {
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.lines().find_map(|line| line.strip_prefix("FAILED ")).map(str::to_owned)
     };
-    let wanted = kind(failure);
+    let wanted = kind(failure.lines().next().unwrap_or_default());
     let kept =
         shrink(acts, |act| plan.is_crash(act), |keep| failed(keep).is_some_and(|f| kind(&f) == wanted));
     println!("{} of its {acts} acts are enough:", kept.acts.len());
     if let Ok(output) = replay(&kept).arg("--trace").output() {
         print!("{}", String::from_utf8_lossy(&output.stdout));
     }
-    println!("again: cargo run --release -p sim -- {flags}--seed {seed} --keep {kept} --trace");
+    println!("again: cargo run --profile sim -p sim -- {flags}--seed {seed} --keep {kept} --trace");
 }

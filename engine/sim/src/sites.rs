@@ -61,6 +61,8 @@ pub(crate) struct Sites {
     /// The chance of each that is on, by its number.
     #[cfg_attr(not(feature = "buggify"), expect(dead_code, reason = "nobody asks in a build without sites"))]
     on: Vec<Option<Random>>,
+    #[cfg_attr(not(feature = "buggify"), expect(dead_code, reason = "a build without sites never reads it"))]
+    forced: Option<(Site, bool)>,
 }
 
 impl Sites {
@@ -72,7 +74,12 @@ impl Sites {
             let chance = random.split();
             random.chance(ON_PPM).then_some(chance)
         };
-        Sites { on: Site::ALL.iter().map(|_| draw(&mut random)).collect() }
+        Sites { on: Site::ALL.iter().map(|_| draw(&mut random)).collect(), forced: None }
+    }
+
+    /// Makes one site fire always or never.
+    pub(crate) fn force(self, forced: Option<(Site, bool)>) -> Sites {
+        Sites { forced, ..self }
     }
 
     /// Lets the sites decide for this thread's engine while `world` runs.
@@ -98,6 +105,7 @@ impl Deciding {
                 .get_mut(number)
                 .and_then(Option::as_mut)
                 .is_some_and(|chance| chance.chance(FIRES_PPM));
+            let fires = sites.forced.filter(|(forced, _)| *forced == site).map_or(fires, |(_, fires)| fires);
             fired.borrow_mut().0[number] += u64::from(fires);
             fires
         })));

@@ -12,6 +12,17 @@ use crate::world::World;
 /// More steps than any run of a test needs: one that takes them runs in a circle.
 const STEPS_MAX: u64 = 40_000_000;
 
+thread_local! {
+    static CURRENT_STEP: Cell<(usize, u64)> = const { Cell::new((0, 0)) };
+}
+
+/// The machine whose task this thread is polling, and the virtual time. Used to label log lines.
+#[must_use]
+pub fn current_step() -> (usize, Duration) {
+    let (machine, nanos) = CURRENT_STEP.get();
+    (machine, Duration::from_nanos(nanos))
+}
+
 /// Machines and what lies between them. They are run by it alone: none of them by itself, for then its clock would be ahead.
 pub struct Universe {
     machines: Vec<World>,
@@ -127,10 +138,15 @@ impl Universe {
         self.steps.set(self.steps.get() + 1);
         assert!(self.steps.get() < STEPS_MAX, "the universe runs in a circle");
         let all = || self.machines.iter().zip(self.frozen.iter().map(Cell::get));
-        let runs = all().filter(|(world, thaws)| *thaws <= self.clock.get() && world.is_ready());
-        let ready: Vec<&World> = runs.map(|(world, _)| world).collect();
-        if !ready.is_empty() {
-            return ready[self.random(|r| r.index(ready.len()))].step();
+        let runs =
+            |(_, (world, thaws)): &(usize, (&World, u64))| *thaws <= self.clock.get() && world.is_ready();
+        let mut ready = all().enumerate().filter(runs);
+        let count = ready.clone().count();
+        if count > 0
+            && let Some((machine, (world, _))) = ready.nth(self.random(|r| r.index(count)))
+        {
+            CURRENT_STEP.set((machine, self.clock.get()));
+            return world.step();
         }
         let due = |world: &World| if world.is_ready() { Some(0) } else { world.next_timer() };
         let timers = all().filter_map(|(world, thaws)| Some((due(world)?.max(thaws), Some(world))));

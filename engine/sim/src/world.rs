@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -67,7 +68,24 @@ pub(crate) struct Inner {
 /// Something that must hold; it is told how many steps there were.
 type Check = Box<dyn Fn(usize)>;
 
-type Ready = Arc<Mutex<Vec<u64>>>;
+type Ready = Arc<ReadyTasks>;
+
+/// The tasks that can run. Wakers must be `Sync`, although a world has one thread.
+#[derive(Default)]
+struct ReadyTasks {
+    tasks: Mutex<Vec<u64>>,
+    /// Read for every machine at every step, where locking would be a large part of the step's cost.
+    has_any: AtomicBool,
+}
+
+impl ReadyTasks {
+    fn update<T>(&self, change: impl FnOnce(&mut Vec<u64>) -> T) -> T {
+        let mut tasks = self.tasks.lock().expect("one thread cannot poison a lock");
+        let result = change(&mut tasks);
+        self.has_any.store(!tasks.is_empty(), Ordering::Relaxed);
+        result
+    }
+}
 
 struct TaskWaker {
     task: u64,
@@ -80,10 +98,11 @@ impl Wake for TaskWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        let mut ready = self.ready.lock().expect("one thread cannot poison a lock");
-        if !ready.contains(&self.task) {
-            ready.push(self.task);
-        }
+        self.ready.update(|ready| {
+            if !ready.contains(&self.task) {
+                ready.push(self.task);
+            }
+        });
     }
 }
 
@@ -400,7 +419,7 @@ impl World {
 
     /// Whether a task can run now.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.inner.ready.lock().expect("one thread cannot poison a lock").is_empty()
+        self.inner.ready.has_any.load(Ordering::Relaxed)
     }
 
     /// When the next timer is due, in nanoseconds.
@@ -417,13 +436,10 @@ impl World {
     /// there is neither.
     pub(crate) fn step(&self) -> bool {
         self.inner.steps.set(self.inner.steps.get() + 1);
-        let task = {
-            let mut ready = self.inner.ready.lock().expect("one thread cannot poison a lock");
-            match ready.len() {
-                0 => None,
-                len => Some(ready.swap_remove(self.random(|r| r.index(len)))),
-            }
-        };
+        let task = self.inner.ready.update(|ready| match ready.len() {
+            0 => None,
+            len => Some(ready.swap_remove(self.random(|r| r.index(len)))),
+        });
         let Some(number) = task else { return self.pass_time() };
         let Some((mut task, waker)) = self.inner.tasks.borrow_mut().remove(&number) else { return true };
         let life = self.inner.life.get();
@@ -480,7 +496,7 @@ impl World {
         drop(tasks);
         let timers = std::mem::take(&mut *self.inner.timers.borrow_mut());
         drop(timers);
-        self.inner.ready.lock().expect("one thread cannot poison a lock").clear();
+        self.inner.ready.update(Vec::clear);
     }
 }
 

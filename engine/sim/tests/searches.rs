@@ -1,6 +1,6 @@
 //! Random machines: nothing acknowledged is lost, whatever the seed.
 //!
-//! A seed that fails is printed: `cargo run --release -p sim -- --seed N` makes it small and tells it.
+//! A seed that fails is printed: `cargo run --profile sim -p sim -- --seed N` makes it small and tells it.
 //! They take minutes, so they run by name only: `cargo test --workspace --test searches`. `SIM_SEEDS=n` runs that many.
 
 #[path = "it/allocator.rs"]
@@ -31,7 +31,7 @@ fn none_fails(seeds: u64, flags: &str, one: impl Fn(u64) -> Result<Story, String
     println!("{runs} seeds: {story}");
     failures.sort_unstable();
     for (seed, error) in failures.iter().take(FAILURES_SHOWN) {
-        println!("{error}\n    cargo run --release -p sim -- {flags} --seed {seed} --trace");
+        println!("{error}\n    cargo run --profile sim -p sim -- {flags} --seed {seed} --trace");
     }
     assert!(failures.is_empty(), "{} of {runs} seeds failed", failures.len());
     (story, runs)
@@ -98,7 +98,7 @@ fn what_a_quorum_has_committed_stays_whatever_the_seed() {
     assert_eq!(story.missing_by_quorum(runs), Vec::<String>::new(), "too little happened: {story}");
 }
 
-/// `cargo run --release -p sim -- --rough --seed N` for one that fails.
+/// `cargo run --profile sim -p sim -- --rough --seed N` for one that fails.
 #[test]
 fn what_is_intact_stays_on_a_rough_disk_and_what_is_not_is_told() {
     all_hold(seeds() / ROUGH_EVERY, true, Plan::rough, &[]);

@@ -77,6 +77,8 @@ sites! {
     ForgetEntries,
     /// A metadata log is followed by another before it is full.
     MetadataLogFull,
+    /// A new transactional ID starts a few producer epochs before they are exhausted.
+    HighProducerEpoch,
 }
 
 /// Says whether the engine goes the rare way at a site, each time that it comes there.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::ask::{Answer, Producer, TransactionError};
 use super::state::{BUMPS, EPOCH_LAST, EPOCH_RETIRED, NO_EPOCH, NOBODY, State, Transaction};
+use crate::base::{Site, buggify};
 
 /// What topics and partitions of one transaction may take in its record, bytes: each change of it writes all of them.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
@@ -40,7 +41,7 @@ pub(super) fn begin(
     let Some(old) = old else {
         return Ok(Move::Becomes(Transaction {
             producer_id: fresh.ok_or(TransactionError::NeedsProducerId)?,
-            producer_epoch: 0,
+            producer_epoch: if buggify(Site::HighProducerEpoch) { EPOCH_LAST - 2 } else { 0 },
             last_producer_epoch: NO_EPOCH,
             previous_producer_id: NOBODY,
             next_producer_id: NOBODY,

@@ -40,6 +40,7 @@ mod upkeep;
 
 use std::time::Duration;
 
+use engine::base::Site;
 use keep::Keep;
 use plan::Plan;
 use story::Story;
@@ -74,7 +75,7 @@ pub struct Outcome {
 pub fn run(plan: &(impl Planned + ?Sized), keep: Option<&Keep>, printed: bool) -> Outcome {
     let calm = keep.is_some_and(|keep| keep.calm);
     let sites = if calm { Sites::default() } else { Sites::draw(plan.world_seed()) };
-    let (mut outcome, fired) = sites.run(|| plan.carry_out(keep, printed));
+    let (mut outcome, fired) = sites.force(plan.forced_site()).run(|| plan.carry_out(keep, printed));
     outcome.story.fired = fired;
     outcome
 }
@@ -89,6 +90,11 @@ pub trait Planned {
 
     /// Whether the machine crashes with this act.
     fn is_crash(&self, act: usize) -> bool;
+
+    /// A site that the plan decides instead of chance, and whether it always or never fires.
+    fn forced_site(&self) -> Option<(Site, bool)> {
+        None
+    }
 
     /// Runs it; see [`run`].
     fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome;

@@ -153,6 +153,12 @@ story! {
     transactions,
     /// Aborted transactions that readers of committed records were told of.
     aborted_named,
+    /// Transaction markers that compaction removed, counted for each read of a replica.
+    markers_removed,
+    /// Disks that were restored from an older snapshot.
+    rollbacks,
+    /// Disks that were filled up.
+    disks_filled,
 }
 
 /// What only worlds do whose clients send frames: topics come and go, and there are groups.
@@ -178,10 +184,32 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// What only clusters do.
-const BY_CLUSTER: [&str; 6] = ["failovers", "joined", "isolated", "reassigned", "adopted", "unclean"];
+const BY_CLUSTER: [&str; 9] = [
+    "failovers",
+    "joined",
+    "isolated",
+    "reassigned",
+    "adopted",
+    "unclean",
+    "markers_removed",
+    "rollbacks",
+    "disks_filled",
+];
 
 /// What else happens to them.
-const TOO_BY_CLUSTER: [&str; 4] = ["crashes", "acknowledged", "read", "duplicates"];
+const TOO_BY_CLUSTER: [&str; 11] = [
+    "crashes",
+    "acknowledged",
+    "read",
+    "duplicates",
+    "transactions",
+    "compacted",
+    "keys_ended",
+    "deleted",
+    "beats",
+    "altered",
+    "damages",
+];
 
 /// What only happens where producers have transactions.
 const BY_TRANSACTIONS: [&str; 2] = ["transactions", "aborted_named"];
@@ -197,6 +225,9 @@ const ROUGH: [&str; 5] = ["faults", "starts_failed", "damages", "damages_told", 
 
 /// Rare ways of groups, and of the metadata.
 const SITES_BY_FRAMES: [Site; 3] = [Site::TimerLate, Site::ForgetEntries, Site::MetadataLogFull];
+
+/// Sites of the transaction coordinator, which only clusters run.
+const SITES_BY_CLUSTER: [Site; 1] = [Site::HighProducerEpoch];
 
 /// What else happens in them.
 const TOO_BY_FRAMES: [&str; 14] = [
@@ -243,7 +274,11 @@ impl Story {
             };
             missing.extend(self.counts().into_iter().filter(wanted).map(|(name, _)| name.to_owned()));
             if !rough {
-                let never = self.fired.never().into_iter().filter(|site| !SITES_BY_FRAMES.contains(site));
+                let never = self
+                    .fired
+                    .never()
+                    .into_iter()
+                    .filter(|site| !SITES_BY_FRAMES.contains(site) && !SITES_BY_CLUSTER.contains(site));
                 missing.extend(never.map(|site| format!("{site:?}")));
             }
         }
@@ -293,8 +328,11 @@ impl Story {
     #[must_use]
     pub fn missing_by_cluster(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_CLUSTER.contains(&name) || TOO_BY_CLUSTER.contains(&name);
-        // Only some of them have a partition that may lose something.
-        let least = |name: &str| if name == "unclean" { runs / 8 } else { runs / 2 };
+        // These happen once or twice in a run, and only in a minority of the seeds.
+        let is_rare = |name: &str| {
+            ["unclean", "rollbacks", "disks_filled", "deleted", "altered", "damages"].contains(&name)
+        };
+        let least = |name: &str| if is_rare(name) { runs / 8 } else { runs / 2 };
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));
         idle.map(|(name, _)| name.to_owned()).collect()
     }

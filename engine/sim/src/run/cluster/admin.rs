@@ -1,11 +1,17 @@
 //! Administrators: the topics of the beginning, one for whoever joins, and records that are deleted.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use engine::base::Offset;
-use wire::{ErrorCode, Message, Reader, create_topics, delete_records};
+use engine::node::OFFSETS_TOPIC;
+use wire::{
+    ErrorCode, Message, Reader, create_topics, delete_records, find_coordinator,
+    incremental_alter_configs as alter,
+};
 
 use super::brokers::{Brokers, id};
+use super::features::Feature;
 use super::ledger::Partition;
 use super::plan::{Plan, Topic};
 use super::transactor;
@@ -25,7 +31,27 @@ fn settings(topic: &Topic) -> [String; 2] {
 
 fn configs(settings: &[String; 2]) -> Vec<create_topics::TopicConfig<'_>> {
     let named = ["min.insync.replicas", "segment.ms"].into_iter().zip(settings);
-    named.map(|(name, value)| create_topics::TopicConfig { name, value: Some(value) }).collect()
+    named.map(|(name, value)| config(name, value)).collect()
+}
+
+fn config<'a>(name: &'a str, value: &'a str) -> create_topics::TopicConfig<'a> {
+    create_topics::TopicConfig { name, value: Some(value) }
+}
+
+/// A topic with the given brokers as the replicas of each partition.
+fn assigned(name: &str, partitions: impl IntoIterator<Item = Vec<usize>>) -> create_topics::Topic<'_> {
+    let assignments = partitions.into_iter().zip(0..).map(|(replicas, partition_index)| {
+        let broker_ids = replicas.into_iter().map(|broker| id(broker).0).collect();
+        create_topics::ReplicaAssignment { partition_index, broker_ids }
+    });
+    let assignments = assignments.collect();
+    create_topics::Topic {
+        name,
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments,
+        configs: Vec::new(),
+    }
 }
 
 /// Creates these topics, and those that the plan needs beside them.
@@ -45,25 +71,28 @@ pub(super) async fn create_first(
         configs: configs(settings),
         ..Default::default()
     });
-    let lossy = create_topics::Topic {
-        name: LOSSY,
-        num_partitions: 1,
-        replication_factor: 2,
-        configs: vec![create_topics::TopicConfig {
-            name: "unclean.leader.election.enable",
-            value: Some("true"),
-        }],
-        ..Default::default()
-    };
-    let of_first = settings(&plan.topics[0]);
-    let transactions = create_topics::Topic {
-        name: transactor::TOPIC,
-        num_partitions: transactor::PARTITIONS,
-        replication_factor: plan.first.min(3) as i16,
-        configs: configs(&of_first).split_off(1),
-        ..Default::default()
-    };
-    let others = [plan.ruin.map(|_| lossy), plan.transacts.then_some(transactions)];
+    // This topic has `min.insync.replicas=1`, so it avoids the broker that may lose data.
+    let first = plan.victim.map_or_else(|| random.index(plan.first), |victim| victim + 1);
+    let mut lossy = assigned(LOSSY, [[first, first + 1].map(|broker| broker % plan.first).to_vec()]);
+    lossy.configs =
+        vec![config("unclean.leader.election.enable", "true"), config("min.insync.replicas", "1")];
+    let keyed = plan.keyed.map(|topic| (topic, settings(&topic)));
+    let keyed = keyed.as_ref().map(|(topic, settings)| {
+        // Partitions with the same leader receive their transaction markers in one request.
+        let (first, stride) = (random.index(plan.first), random.index(2));
+        let replicas =
+            |index| (0..topic.replicas as usize).map(|n| (first + index * stride + n) % plan.first).collect();
+        let mut keyed = assigned(transactor::TOPIC, (0..topic.partitions as usize).map(replicas));
+        let policy = match (plan.has(Feature::Compaction), plan.has(Feature::DeleteRecords)) {
+            (true, true) => "compact,delete",
+            (true, false) => "compact",
+            (false, _) => "delete",
+        };
+        keyed.configs = configs(settings);
+        keyed.configs.push(config("cleanup.policy", policy));
+        keyed
+    });
+    let others = [plan.ruin.map(|_| lossy), keyed];
     let topics = topics.chain(others.into_iter().flatten()).collect();
     let request = create_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
     let body = brokers.call(&mut connection, 7, &request).await.ok_or("no topic is created")?;
@@ -89,18 +118,9 @@ pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut
         let (joiner, first) = (brokers.count - 1, random.index(brokers.count - 1));
         let mut replicas = [first, (first + 1) % joiner, joiner];
         replicas.rotate_left(random.index(3));
-        let assignment = create_topics::ReplicaAssignment {
-            partition_index: 0,
-            broker_ids: replicas.map(|broker| id(broker).0).into(),
-        };
         let settings = settings(&topic);
-        let asked = create_topics::Topic {
-            name,
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: vec![assignment],
-            configs: configs(&settings),
-        };
+        let asked =
+            create_topics::Topic { configs: configs(&settings), ..assigned(name, [replicas.to_vec()]) };
         let request =
             create_topics::Request { topics: vec![asked], timeout_ms: 30_000, ..Default::default() };
         // Whether it was made is seen in the metadata.
@@ -112,12 +132,70 @@ pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut
     }
 }
 
-/// Deletes the first records of a partition.
-pub(super) async fn delete(brokers: &Brokers, partition: &Partition, random: &mut Random) -> Finding {
+/// Has the coordinators' topics created by looking up a coordinator of each kind.
+pub(super) async fn create_internal(brokers: &Brokers, partitions: &[Rc<Partition>], mut random: Random) {
+    for partition in partitions {
+        let key_type = match partition.topic == OFFSETS_TOPIC {
+            true => find_coordinator::KEY_GROUP,
+            false => find_coordinator::KEY_TRANSACTION,
+        };
+        while transactor::coordinator(brokers, (key_type, "any"), &mut random).await.is_none() {
+            brokers.world.sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+/// Sets `flush.messages` of a partition's topic. Returns whether the change was acknowledged.
+pub(super) async fn set_flush_messages(
+    brokers: &Brokers,
+    partition: &Partition,
+    messages: u64,
+    random: &mut Random,
+) -> Result<bool, String> {
+    const VERSION: i16 = 1;
+    const TOPIC_RESOURCE: i8 = 2;
+    let value = messages.to_string();
+    brokers.trace(|| format!("{}: flush.messages={value}", partition.topic));
+    let config = alter::AlterableConfig {
+        name: "flush.messages",
+        config_operation: alter::OPERATION_SET,
+        value: Some(&value),
+    };
+    let resource = alter::Resource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: &partition.topic,
+        configs: vec![config],
+    };
+    let request = alter::Request { resources: vec![resource], validate_only: false };
+    let Some(body) = brokers.request(random.index(brokers.count), (VERSION, &request), random).await else {
+        return Ok(false);
+    };
+    let response = alter::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    match response.responses.first().ok_or("the response lacks the topic")?.error_code {
+        ErrorCode::None => {
+            brokers.story.borrow_mut().altered += 1;
+            Ok(true)
+        }
+        code if code.is_retriable() => Ok(false),
+        code => Err(format!("setting flush.messages failed with {code:?}")),
+    }
+}
+
+/// Deletes the records of a partition below any offset up to `limit`.
+pub(super) async fn delete(
+    brokers: &Brokers,
+    partition: &Partition,
+    limit: i64,
+    random: &mut Random,
+) -> Finding {
     const VERSION: i16 = 2;
     let Some((leader, _)) = brokers.leader(&partition.topic, partition.index, random) else { return Ok(()) };
     let Some(mut connection) = brokers.connect(leader, random) else { return Ok(()) };
-    let offset = partition.ledger.borrow_mut().delete(random);
+    // A third of the draws hit the limit, because deleting the whole log is a special case.
+    let offset = Offset(limit.min(random.within(0..limit as u64 * 3 / 2 + 1) as i64));
+    let deleted = partition.ledger.borrow().deleted;
+    partition.ledger.borrow_mut().deleted = deleted.max(offset.0);
+    brokers.trace(|| partition.told(&format!("DeleteRecords below {offset}")));
     let asked = delete_records::Partition { partition_index: partition.index, offset: offset.0 };
     let topic = delete_records::Topic { name: &partition.topic, partitions: vec![asked] };
     let request = delete_records::Request { topics: vec![topic], timeout_ms: 1_000 };
@@ -130,6 +208,7 @@ pub(super) async fn delete(brokers: &Brokers, partition: &Partition, random: &mu
     match told.error_code {
         ErrorCode::None if Offset(told.low_watermark) >= offset => {
             let mut ledger = partition.ledger.borrow_mut();
+            brokers.story.borrow_mut().deleted += 1;
             ledger.gone = ledger.gone.max(offset.0);
             Ok(())
         }

@@ -1,235 +1,163 @@
-//! Whose transactions there are, and who reads only what they committed: all the time, and once more from the beginning when the cluster
-//! is at rest.
+//! The clients of the keyed topic, which has transactions, compaction or both. A `read_committed` consumer tails it during
+//! the run, and every replica is checked against the history at the end.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::Offset;
-use engine::log::AbortedTxn;
-use engine::record::{BatchHeader, EndMarker, HEADER_BYTES};
-use wire::{ErrorCode, List, Message, Reader, fetch, find_coordinator, offset_fetch};
+use wire::{ErrorCode, Message, Reader, find_coordinator, offset_fetch};
 
 use super::brokers::Brokers;
+use super::features::Feature;
+use super::fetch::{FetchPosition, IsolationLevel, fetch};
 use super::history::History;
+use super::keyed_writer::KeyedWriter;
+use super::ledger::Partition;
+use super::plan::Plan;
+use super::read_back::{ReplicaLog, check_identical, read_replicas};
 use super::transactor::{GROUP, PARTITIONS, TOPIC, TRANSACTORS, Transactor, coordinator};
 use crate::random::Random;
 use crate::run::topic::Finding;
-use crate::run::transactions::consumer::{Seen, committed};
 
-/// How long it rests between two requests, ms: less than this.
-const REST_MS: u64 = 100;
+/// The longest pause between two fetches, ms.
+const PAUSE_MS_MAX: u64 = 100;
 
-/// How often the end of a partition is asked for that is at rest, and how long it rests between.
+/// How often committed offsets are requested at the end, and the pause between attempts.
 const AGAIN_MAX: u32 = 300;
 const AGAIN: Duration = Duration::from_millis(100);
 
-const READ_COMMITTED: i8 = 1;
-
-pub(super) struct Auditor {
-    history: Rc<History>,
-    transactors: Vec<Rc<Transactor>>,
-    /// What was read of each partition, and up to where.
-    seen: RefCell<[(i64, Vec<Seen>); PARTITIONS as usize]>,
-    /// The newest leader epoch of each that somebody read from: nobody goes back to an older leader.
-    epochs: [Cell<i32>; PARTITIONS as usize],
-    /// What answers said, by where they ended.
-    reads: RefCell<[Vec<(i64, String)>; PARTITIONS as usize]>,
+/// The tailing consumer's progress in one partition.
+#[derive(Default)]
+struct TailPosition {
+    next: i64,
+    /// The consumer never returns to an older leader.
+    leader_epoch: i32,
+    /// Offsets of the transaction markers that it passed.
+    markers: Vec<i64>,
 }
 
-/// What an answer says.
-struct Told {
-    seen: Vec<Seen>,
-    next: i64,
-    last_stable: i64,
-    high_watermark: i64,
-    /// All of it.
-    words: String,
+pub(super) struct Auditor {
+    partitions: Vec<Rc<Partition>>,
+    history: Rc<History>,
+    transactors: Vec<Rc<Transactor>>,
+    writers: Vec<Rc<KeyedWriter>>,
+    tails: [RefCell<TailPosition>; PARTITIONS as usize],
 }
 
 impl Auditor {
-    pub(super) fn new() -> Auditor {
-        let history: Rc<History> = Rc::default();
-        let transactor = |number| Rc::new(Transactor::new(number, history.clone()));
-        let transactors = (0..TRANSACTORS).map(transactor).collect();
+    pub(super) fn new(plan: &Plan, partitions: &[Rc<Partition>]) -> Auditor {
+        let history = Rc::new(History::new(plan.has(Feature::Compaction)));
+        let transactor = |number| Rc::new(Transactor::new(number, history.clone(), plan.linger_ms_max));
+        let writer = |partition| Rc::new(KeyedWriter::new(partition, history.clone()));
         Auditor {
+            partitions: partitions.to_vec(),
+            transactors: (0..TRANSACTORS)
+                .filter(|_| plan.has(Feature::Transactions))
+                .map(transactor)
+                .collect(),
+            writers: partitions.iter().cloned().map(writer).collect(),
             history,
-            transactors,
-            seen: RefCell::default(),
-            epochs: Default::default(),
-            reads: RefCell::default(),
+            tails: Default::default(),
         }
     }
 
-    /// All of them work for as long as the world stands.
+    /// Starts the producers and the tailing consumer.
     pub(super) fn start(self: &Rc<Self>, brokers: &Rc<Brokers>, random: &mut Random) {
         for transactor in &self.transactors {
             brokers.world.spawn(transactor.clone().run(brokers.clone(), random.split()));
         }
+        for writer in &self.writers {
+            brokers.world.spawn(writer.clone().run(brokers.clone(), random.split()));
+        }
         brokers.world.spawn(self.clone().run(brokers.clone(), random.split()));
     }
 
-    /// Every producer has more to do.
-    pub(super) fn ask(&self, transactions: u64) {
-        self.transactors.iter().for_each(|transactor| transactor.ask(transactions));
+    /// Gives every producer more work.
+    pub(super) fn ask(&self) {
+        self.transactors.iter().for_each(|transactor| transactor.ask(1));
+        self.writers.iter().for_each(|writer| writer.ask(2));
     }
 
-    /// What is still to do, in words.
+    /// Describes the remaining work, if there is any.
     pub(super) fn is_behind(&self) -> Option<String> {
-        self.transactors.iter().find_map(|transactor| transactor.is_behind())
+        let writing = self.writers.iter().find_map(|writer| writer.is_behind());
+        writing.or_else(|| self.transactors.iter().find_map(|transactor| transactor.is_behind()))
+    }
+
+    /// The highest offset for DeleteRecords. A batch that may be retried stays, because a new replica could not deduplicate it.
+    pub(super) fn deletable(&self, index: usize) -> i64 {
+        self.history.first_offset(self.writers[index].pending()).unwrap_or(self.tails[index].borrow().next)
     }
 
     async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {
         loop {
-            brokers.world.sleep(Duration::from_millis(random.within(1..REST_MS))).await;
-            let partition = random.index(PARTITIONS as usize);
-            if let Err(error) = self.follow(&brokers, partition, &mut random).await {
-                return brokers.fail(format!("{TOPIC}-{partition}: {error}"));
+            brokers.world.sleep(Duration::from_millis(random.within(1..PAUSE_MS_MAX))).await;
+            let partition = &self.partitions[random.index(self.partitions.len())];
+            if let Err(error) = self.tail(&brokers, partition, &mut random).await {
+                return brokers.fail(partition.told(&error));
             }
         }
     }
 
-    async fn follow(&self, brokers: &Brokers, partition: usize, random: &mut Random) -> Finding {
-        let from = self.seen.borrow()[partition].0;
-        let Some(told) = read(brokers, (partition as i32, &self.epochs[partition]), from, random).await?
-        else {
-            return Ok(());
+    async fn tail(&self, brokers: &Brokers, partition: &Partition, random: &mut Random) -> Finding {
+        let tail = &self.tails[partition.index as usize];
+        let leader = brokers.leader(TOPIC, partition.index, random);
+        let leader = leader.filter(|(_, epoch)| *epoch >= tail.borrow().leader_epoch);
+        let Some((broker, leader_epoch)) = leader else { return Ok(()) };
+        tail.borrow_mut().leader_epoch = leader_epoch;
+        let offset = tail.borrow().next;
+        let position =
+            FetchPosition { broker, leader_epoch, offset, isolation: IsolationLevel::ReadCommitted };
+        let range = match fetch(brokers, partition, position, random).await? {
+            Ok(range) => range,
+            Err(code) if code.is_retriable() || code == ErrorCode::FencedLeaderEpoch => return Ok(()),
+            Err(code) => return Err(format!("{position:?} failed with {code:?}")),
         };
-        for (_, checksum) in &told.seen {
-            let seen = self.history.see(partition as i32, *checksum);
-            seen.map_err(|error| format!("{error}; {}", told.words))?;
-        }
-        let (next, seen) = &mut self.seen.borrow_mut()[partition];
-        *next = told.next;
-        if told.next > from {
-            self.reads.borrow_mut()[partition].push((told.next, told.words));
-        }
-        brokers.read.set(brokers.read.get() + told.seen.len() as u64);
-        seen.extend(told.seen);
+        let result = range.records.iter().try_for_each(|record| self.history.tail(partition.index, record));
+        result.map_err(|error| format!("{error}\n{position:?}: {}", range.describe()))?;
+        let mut tail = tail.borrow_mut();
+        tail.next = range.next;
+        tail.markers.extend(range.markers);
         Ok(())
     }
 
-    /// Reads all of it once more, of a cluster at rest whose producers have ended their transactions.
-    pub(super) async fn check(&self, brokers: &Brokers, mut random: Random) -> Finding {
-        let mut found = Vec::new();
-        for partition in 0..PARTITIONS {
-            let all = read_all(brokers, (partition, &self.epochs[partition as usize]), &mut random).await;
-            let all = all.map_err(|error| format!("{TOPIC}-{partition}: {error}"))?;
-            let (_, seen) = &self.seen.borrow()[partition as usize];
-            if let Some(at) = (0..seen.len()).find(|at| seen.get(*at) != all.get(*at)) {
-                let (was, is) = (seen[at], all.get(at));
-                let reads = &self.reads.borrow()[partition as usize];
-                let missed = is.map_or(was.0, |is| is.0.min(was.0));
-                let read = reads.iter().find(|(next, _)| *next > missed).map(|(_, words)| words);
-                return Err(format!(
-                    "{TOPIC}-{partition}: somebody read {was:?} there, and now it is {is:?}; {read:?}"
-                ));
-            }
-            found.push(all.into_iter().map(|(_, checksum)| checksum).collect());
-        }
-        let offsets =
-            offsets(brokers, &mut random).await.ok_or("nobody tells what transactions committed")?;
-        self.history.check(&found, &offsets)
-    }
-}
-
-async fn read_all(
-    brokers: &Brokers,
-    place: (i32, &Cell<i32>),
-    random: &mut Random,
-) -> Result<Vec<Seen>, String> {
-    let (mut next, mut all, mut last) = (0, Vec::new(), (0, 0));
-    for _ in 0..AGAIN_MAX {
-        match read(brokers, place, next, random).await? {
-            Some(told) if told.next == next && next == told.high_watermark => return Ok(all),
-            Some(told) if told.next > next => {
-                all.extend(told.seen);
-                next = told.next;
-                continue;
-            }
-            Some(told) => last = (told.last_stable, told.high_watermark),
-            None => {}
-        }
-        brokers.world.sleep(AGAIN).await;
-    }
-    Err(format!("a transaction does not end: {next} is read, and the ends are {last:?}"))
-}
-
-async fn read(
-    brokers: &Brokers,
-    (partition, known): (i32, &Cell<i32>),
-    from: i64,
-    random: &mut Random,
-) -> Result<Option<Told>, String> {
-    const VERSION: i16 = 12;
-    let leader = brokers.leader(TOPIC, partition, random).filter(|(_, epoch)| *epoch >= known.get());
-    let Some((leader, epoch)) = leader else { return Ok(None) };
-    known.set(epoch);
-    let Some(mut connection) = brokers.connect(leader, random) else { return Ok(None) };
-    let asked = [fetch::Partition {
-        partition,
-        current_leader_epoch: epoch,
-        fetch_offset: from,
-        partition_max_bytes: 1 << random.within(8..20),
-        ..Default::default()
-    }];
-    let topics = [fetch::Topic { topic: TOPIC, partitions: List::of(&asked), ..Default::default() }];
-    let request = fetch::Request {
-        max_wait_ms: random.within(1..100) as i32,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        isolation_level: READ_COMMITTED,
-        topics: List::of(&topics),
-        ..Default::default()
-    };
-    let body = brokers.call(&mut connection, VERSION, &request).await;
-    connection.close();
-    let Some(body) = body else { return Ok(None) };
-    let response = fetch::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
-    let topic = response.responses.iter().next().ok_or("an answer without its topic")?;
-    let told = topic.partitions.iter().next().ok_or("an answer without its partition")?;
-    match told.error_code {
-        ErrorCode::None => {}
-        error if error.is_retriable() || error == ErrorCode::FencedLeaderEpoch => return Ok(None),
-        error => return Err(format!("who asks for offset {from} is told {error:?}")),
-    }
-    let aborted = told.aborted_transactions.iter().flatten().map(|txn| AbortedTxn {
-        producer: txn.producer_id,
-        first: Offset(txn.first_offset),
-        last: Offset::ZERO,
-        last_stable: Offset::ZERO,
-    });
-    let aborted: Vec<AbortedTxn> = aborted.collect();
-    let (seen, next) = committed(told.records.as_bytes().unwrap_or_default(), &aborted)?;
-    let next = next.unwrap_or(from);
-    if next > told.last_stable_offset.max(from) {
-        return Err(format!("what is below {next} is given, and stable is {}", told.last_stable_offset));
-    }
-    let (last_stable, high_watermark) = (told.last_stable_offset, told.high_watermark);
-    let words = format!(
-        "broker {leader} in epoch {epoch} tells who asks for {from}: {:?}, aborted {:?}, stable {last_stable} of {high_watermark}",
-        words(told.records.as_bytes().unwrap_or_default()),
-        aborted.iter().map(|txn| (txn.producer, txn.first.0)).collect::<Vec<_>>()
-    );
-    Ok(Some(Told { seen, next, last_stable, high_watermark, words }))
-}
-
-/// Batches, each as its offsets, its producer and what it ends.
-fn words(mut bytes: &[u8]) -> Vec<String> {
-    let mut words = Vec::new();
-    while let Some(header) = BatchHeader::peek(bytes) {
-        let Some(whole) = header.total_bytes().and_then(|length| bytes.get(..length)) else { break };
-        let end = match header.attributes().is_control() {
-            true => EndMarker::read(header, &whole[HEADER_BYTES..]),
-            false => None,
+    /// Checks every replica of a healed cluster whose producers have ended their transactions.
+    pub(super) async fn check(&self, brokers: &Brokers, random: &mut Random) -> Finding {
+        let failure = |partition: &Partition, log: &ReplicaLog, error: String| {
+            partition.told(&log.failure(&format!("{error}\n{}", log.range.describe())))
         };
-        let end = end.map_or("", |end| if end.committed { " commit" } else { " abort" });
-        let (first, next) = (header.base_offset(), header.next_offset());
-        let (producer, epoch) = (header.producer_id(), header.producer_epoch());
-        words.push(format!("{first}..{next} of {producer}/{epoch}{end}"));
-        bytes = &bytes[whole.len()..];
+        let mut all = Vec::new();
+        for partition in &self.partitions {
+            let logs =
+                read_replicas(brokers, partition, random).await.map_err(|error| partition.told(&error))?;
+            if !self.history.is_compacted {
+                check_identical(&logs).map_err(|error| partition.told(&error))?;
+            }
+            all.extend(logs.into_iter().map(|log| (partition, log)));
+        }
+        for (partition, log) in &all {
+            for record in &log.range.records {
+                let observed = self.history.observe(partition.index, record, log.isolation);
+                observed.map_err(|error| failure(partition, log, error))?;
+            }
+        }
+        for (partition, log) in &all {
+            self.check_log(brokers, partition, log).map_err(|error| failure(partition, log, error))?;
+        }
+        if self.transactors.is_empty() {
+            return Ok(());
+        }
+        let offsets = offsets(brokers, random).await.ok_or("the transactions' offsets cannot be fetched")?;
+        self.history.check_offsets(&offsets)
     }
-    words
+
+    fn check_log(&self, brokers: &Brokers, partition: &Partition, log: &ReplicaLog) -> Finding {
+        let (tail, mut story) = (self.tails[partition.index as usize].borrow(), brokers.story.borrow_mut());
+        let is_removed = |offset: &&i64| **offset >= log.log_start && !log.range.markers.contains(offset);
+        story.markers_removed += tail.markers.iter().filter(is_removed).count() as u64;
+        partition.ledger.borrow().check_log_start(log.log_start)?;
+        self.history.check_log(partition.index, log, tail.next, &mut story)
+    }
 }
 
 /// What the producers have committed with their records: of each the number of its last transaction that counts and has an offset.

@@ -13,6 +13,7 @@ use super::ledger::Partition;
 use crate::disk::SimDisk;
 use crate::node::{Connection, SimNode};
 use crate::random::Random;
+use crate::run::story::Story;
 use crate::runtime::SimRuntime;
 use crate::world::World;
 
@@ -34,10 +35,13 @@ pub(super) struct Brokers {
     pub(super) world: World,
     /// The first thing that was wrong.
     failure: RefCell<Option<String>>,
-    /// Batches that were acknowledged, that were known when they came again, and that consumers read.
-    pub(super) acknowledged: Cell<u64>,
-    pub(super) duplicates: Cell<u64>,
-    pub(super) read: Cell<u64>,
+    /// Counts of what happened.
+    pub(super) story: RefCell<Story>,
+    /// The broker whose files were corrupted or rolled back, until the cluster has come to rest.
+    pub(super) tampered: Cell<Option<usize>>,
+    /// Administrators' requests that have not completed.
+    pub(super) requests_in_flight: Cell<usize>,
+    is_traced: bool,
 }
 
 /// The id of a machine's broker.
@@ -46,19 +50,24 @@ pub(super) fn id(broker: usize) -> NodeId {
 }
 
 impl Brokers {
-    pub(super) fn new(world: World, count: usize) -> Brokers {
-        let counts = [const { Cell::new(0) }; 3];
-        let [acknowledged, duplicates, read] = counts;
-        let (nodes, failure) = (RefCell::default(), RefCell::default());
+    pub(super) fn new(world: World, count: usize, is_traced: bool) -> Brokers {
         Brokers {
-            nodes,
+            nodes: RefCell::default(),
             remembered: RefCell::default(),
             count,
             world,
-            failure,
-            acknowledged,
-            duplicates,
-            read,
+            failure: RefCell::default(),
+            story: RefCell::default(),
+            tampered: Cell::new(None),
+            requests_in_flight: Cell::new(0),
+            is_traced,
+        }
+    }
+
+    /// Prints a line if the run is traced.
+    pub(super) fn trace(&self, line: impl FnOnce() -> String) {
+        if self.is_traced {
+            println!("{:>12.3} ms  {}", self.world.now().mono.0 as f64 / 1e6, line());
         }
     }
 
@@ -90,6 +99,7 @@ impl Brokers {
 
     /// Something is wrong.
     pub(super) fn fail(&self, what: String) {
+        self.trace(|| what.clone());
         self.failure.borrow_mut().get_or_insert(what);
     }
 
@@ -120,18 +130,20 @@ impl Brokers {
     }
 
     /// A partition as the newest metadata have it.
-    fn state(&self, partition: &Partition) -> Option<PartitionState> {
-        self.newest()?.topic(&partition.topic)?.partitions.get(partition.index as usize).cloned()
+    pub(super) fn partition(&self, partition: &Partition) -> Option<(PartitionKey, PartitionState)> {
+        let (image, index) = (self.newest()?, partition.index);
+        let topic = image.topic(&partition.topic)?;
+        Some((PartitionKey { topic: topic.id, index }, topic.partitions.get(index as usize)?.clone()))
     }
 
     /// Whether a partition had an unclean election.
     pub(super) fn has_lost(&self, partition: &Partition) -> bool {
-        self.state(partition).is_some_and(|state| state.unclean_epoch.is_some())
+        self.partition(partition).is_some_and(|(_, state)| state.unclean_epoch.is_some())
     }
 
     /// Its newest leader epoch; −1 while nobody serves.
     pub(super) fn leader_epoch(&self, partition: &Partition) -> i32 {
-        self.state(partition).map_or(-1, |state| state.leader_epoch.0)
+        self.partition(partition).map_or(-1, |(_, state)| state.leader_epoch.0)
     }
 
     /// The newest unclean election that the leader of a partition knew of when it said something, at least.
@@ -179,6 +191,19 @@ impl Brokers {
         body: &M,
     ) -> Option<Vec<u8>> {
         self.limited(connection.call(version, body)).await?.ok()
+    }
+
+    /// Sends one request on a new connection. Returns `None` if the broker is down or does not respond.
+    pub(super) async fn request<'a, M: Message<'a>>(
+        &self,
+        broker: usize,
+        (version, body): (i16, &M),
+        random: &mut Random,
+    ) -> Option<Vec<u8>> {
+        let mut connection = self.connect(broker, random)?;
+        let response = self.call(&mut connection, version, body).await;
+        connection.close();
+        response
     }
 
     /// What comes of something, if it does not take too long for a client.

@@ -124,7 +124,7 @@ async fn read(
             ));
         }
         partition.ledger.borrow_mut().see(batch, partition.may_lose)?;
-        brokers.read.set(brokers.read.get() + 1);
+        brokers.story.borrow_mut().read += 1;
         (place.next, place.last_epoch) = (batch.next, batch.epoch);
     }
     Ok(())

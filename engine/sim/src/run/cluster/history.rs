@@ -1,122 +1,218 @@
-//! What became of transactions as their producers were told, and what whoever reads only committed records must find.
+//! The model of the keyed topic: every record sent, the outcome of its transaction, and what a replica must therefore serve.
+//!
+//! Each key belongs to one producer, so the order of sending decides which record is the key's latest. The first record of a
+//! transaction has a unique key. It survives compaction and reveals the outcome of a commit whose response was lost.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use engine::record::BatchBuilder;
+
+use super::fetch::{ConsumedRecord, IsolationLevel};
+use super::read_back::ReplicaLog;
+use crate::random::Random;
+use crate::run::story::Story;
 use crate::run::topic::Finding;
 
-/// A transaction: whose, and the how many-eth.
+/// Keys that each producer overwrites in a partition.
+const REUSED_KEYS: usize = 6;
+
+/// One record in this many with a reused key is a tombstone.
+const TOMBSTONE_EVERY: usize = 3;
+
+/// A producer and its transaction's number. A non-transactional batch is modelled as a transaction of its own.
 pub(super) type Txn = (usize, u64);
 
-/// How one ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The outcome of a transaction, as its producer knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Fate {
-    /// Its producer still writes, or asks for the end.
+    /// The producer has not asked to end it.
+    #[default]
     Open,
     Committed,
     Aborted,
-    /// Its producer asked for a commit and never heard of it: it counts, or it does not, everywhere.
+    /// The commit has no response. It must take effect in all partitions or in none.
     Unsure,
 }
 
-/// A batch of a transaction.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Sent {
+#[derive(Debug)]
+struct SentRecord {
     txn: Txn,
     partition: i32,
-    /// Of those in the partition, from 0.
-    nth: u32,
+    key: String,
+    is_tombstone: bool,
+    /// Where it was first read.
+    offset: Option<i64>,
+    /// The consumer that tails the partition has received it.
+    was_tailed: bool,
 }
 
 #[derive(Debug, Default)]
-struct Ended {
-    fate: Option<Fate>,
-    /// Batches that were acknowledged or may be there.
-    batches: usize,
+struct TxnState {
+    fate: Fate,
+    has_records: bool,
+    was_read_committed: bool,
     commits_offset: bool,
 }
 
-/// All transactions of a run.
+impl TxnState {
+    fn is_committed(&self) -> bool {
+        self.fate == Fate::Committed || self.was_read_committed
+    }
+}
+
+/// All records and transactions of the keyed topic.
 #[derive(Default)]
 pub(super) struct History {
-    /// By their checksums.
-    sent: RefCell<BTreeMap<u32, Sent>>,
-    transactions: RefCell<BTreeMap<Txn, Ended>>,
+    pub(super) is_compacted: bool,
+    /// Indexed by record ID.
+    records: RefCell<Vec<SentRecord>>,
+    transactions: RefCell<BTreeMap<Txn, TxnState>>,
+}
+
+fn value_of(id: usize) -> Vec<u8> {
+    (id as u64).to_be_bytes().repeat(1 + id % 16)
 }
 
 impl History {
-    pub(super) fn begin(&self, txn: Txn) {
-        let open = Ended { fate: Some(Fate::Open), ..Ended::default() };
-        self.transactions.borrow_mut().insert(txn, open);
+    pub(super) fn new(is_compacted: bool) -> History {
+        History { is_compacted, ..History::default() }
     }
 
-    /// It is about to send a batch.
-    pub(super) fn send(&self, txn: Txn, partition: i32, nth: u32, checksum: u32) {
-        self.sent.borrow_mut().insert(checksum, Sent { txn, partition, nth });
-        self.transactions.borrow_mut().entry(txn).or_default().batches += 1;
+    /// Adds a few records to a batch that is about to be sent.
+    pub(super) fn fill(
+        &self,
+        builder: &mut BatchBuilder,
+        (txn, partition): (Txn, i32),
+        timestamp: i64,
+        random: &mut Random,
+    ) {
+        let (mut records, mut transactions) = (self.records.borrow_mut(), self.transactions.borrow_mut());
+        for _ in 0..random.within(1..4) {
+            let id = records.len();
+            let reuses_key = std::mem::replace(&mut transactions.entry(txn).or_default().has_records, true);
+            let key = match reuses_key {
+                true => format!("reused-{}-{}", txn.0, random.index(REUSED_KEYS)),
+                false => format!("unique-{id}"),
+            };
+            let is_tombstone = reuses_key && random.index(TOMBSTONE_EVERY) == 0;
+            let (value, header) = ((!is_tombstone).then(|| value_of(id)), (id as u64).to_be_bytes());
+            builder.push(timestamp, Some(key.as_bytes()), value.as_deref(), &[(b"id", Some(&header))]);
+            records.push(SentRecord { txn, partition, key, is_tombstone, offset: None, was_tailed: false });
+        }
     }
 
-    /// It is about to commit its number as an offset.
+    /// The transaction is about to commit its number as a consumer offset.
     pub(super) fn commit_offset(&self, txn: Txn) {
         self.transactions.borrow_mut().entry(txn).or_default().commits_offset = true;
     }
 
     pub(super) fn end(&self, txn: Txn, fate: Fate) {
-        self.transactions.borrow_mut().entry(txn).or_default().fate = Some(fate);
+        self.transactions.borrow_mut().entry(txn).or_default().fate = fate;
     }
 
-    /// Somebody read this batch as committed.
-    pub(super) fn see(&self, partition: i32, checksum: u32) -> Finding {
-        let sent = self.sent.borrow().get(&checksum).copied();
-        let sent = sent.ok_or("a committed record was never sent")?;
-        if sent.partition != partition {
-            return Err(format!("{sent:?} is in partition {partition}"));
+    /// Checks a record that was read, and returns its ID.
+    pub(super) fn observe(
+        &self,
+        partition: i32,
+        record: &ConsumedRecord,
+        isolation: IsolationLevel,
+    ) -> Result<usize, String> {
+        let (mut records, mut transactions) = (self.records.borrow_mut(), self.transactions.borrow_mut());
+        let id = record.id.filter(|id| *id < records.len());
+        let id = id.ok_or_else(|| format!("{record:?} was never sent"))?;
+        let sent = &mut records[id];
+        if sent.partition != partition
+            || record.key.as_deref() != Some(sent.key.as_bytes())
+            || record.value != (!sent.is_tombstone).then(|| value_of(id))
+        {
+            return Err(format!("a record was altered: {sent:?} is read as {record:?}"));
         }
-        match self.transactions.borrow()[&sent.txn].fate {
-            Some(Fate::Aborted) => Err(format!("{sent:?} was aborted, and is read as committed")),
-            _ => Ok(()),
+        if *sent.offset.get_or_insert(record.offset) != record.offset {
+            return Err(format!("a record was duplicated or moved to offset {}: {sent:?}", record.offset));
         }
-    }
-
-    /// Whether partitions at rest hold what counts, each once and in order, and nothing else. `found` has for each the checksums of what
-    /// can be read as committed, and `offsets` for each producer what its group has committed.
-    pub(super) fn check(&self, found: &[Vec<u32>], offsets: &[i64]) -> Finding {
-        let mut there: BTreeMap<Txn, usize> = BTreeMap::new();
-        for (partition, checksums) in found.iter().enumerate() {
-            let mut last: BTreeMap<usize, (u64, u32)> = BTreeMap::new();
-            for checksum in checksums {
-                self.see(partition as i32, *checksum)?;
-                let sent = self.sent.borrow()[checksum];
-                let place = (sent.txn.1, sent.nth);
-                if let Some(before) = last.insert(sent.txn.0, place).filter(|before| *before >= place) {
-                    return Err(format!("{sent:?} stands behind {before:?}"));
-                }
-                *there.entry(sent.txn).or_default() += 1;
+        let txn = transactions.entry(sent.txn).or_default();
+        if isolation == IsolationLevel::ReadCommitted {
+            if matches!(txn.fate, Fate::Open | Fate::Aborted) {
+                return Err(format!("an {:?} record is read as committed: {sent:?}", txn.fate));
             }
+            txn.was_read_committed = true;
         }
+        Ok(id)
+    }
+
+    /// Checks a record that the tailing consumer received.
+    pub(super) fn tail(&self, partition: i32, record: &ConsumedRecord) -> Finding {
+        let id = self.observe(partition, record, IsolationLevel::ReadCommitted)?;
+        self.records.borrow_mut()[id].was_tailed = true;
+        Ok(())
+    }
+
+    /// The lowest offset at which a record of the transaction was read.
+    pub(super) fn first_offset(&self, txn: Txn) -> Option<i64> {
+        self.records.borrow().iter().filter(|sent| sent.txn == txn).find_map(|sent| sent.offset)
+    }
+
+    /// Checks that a replica serves every committed record that compaction and DeleteRecords must keep, in order, and that the
+    /// tailing consumer skipped none of them below `tailed_to`. All replicas must have been observed first.
+    pub(super) fn check_log(
+        &self,
+        partition: i32,
+        log: &ReplicaLog,
+        tailed_to: i64,
+        story: &mut Story,
+    ) -> Finding {
+        let (records, transactions) = (self.records.borrow(), self.transactions.borrow());
+        let is_committed = |id: &usize| transactions[&records[*id].txn].is_committed();
+        let (mut served, mut served_by_key, mut by_producer) =
+            (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
+        for id in log.range.records.iter().filter_map(|record| record.id).filter(is_committed) {
+            let sent = &records[id];
+            if by_producer.insert(sent.txn.0, id) >= Some(id) {
+                return Err(format!("a record is out of order: {sent:?}"));
+            }
+            served.insert(id);
+            served_by_key.insert(&sent.key, sent);
+        }
+        let mut later_keys = BTreeSet::new();
+        for id in
+            (0..records.len()).rev().filter(|id| records[*id].partition == partition).filter(is_committed)
+        {
+            let sent = &records[id];
+            let is_latest = later_keys.insert(&sent.key);
+            let is_required = !self.is_compacted || is_latest && !sent.is_tombstone;
+            if is_required && !sent.was_tailed && sent.offset.is_some_and(|offset| offset < tailed_to) {
+                return Err(format!("the tailing consumer skipped a committed record: {sent:?}"));
+            }
+            if served.contains(&id) || sent.offset.is_some_and(|offset| offset < log.log_start) {
+                continue;
+            }
+            if is_required {
+                return Err(format!("a committed record is missing: {sent:?}"));
+            }
+            if let Some(older) = served_by_key.get(&sent.key).filter(|older| is_latest && !older.is_tombstone)
+            {
+                return Err(format!("a deleted key is served: {older:?} outlived {sent:?}"));
+            }
+            story.compacted += 1;
+            story.keys_ended += u64::from(is_latest);
+        }
+        Ok(())
+    }
+
+    /// Checks that each producer's consumer offset is the one of its last committed transaction.
+    pub(super) fn check_offsets(&self, offsets: &[i64]) -> Finding {
         let mut expected = vec![-1; offsets.len()];
-        for (txn, ended) in &*self.transactions.borrow() {
-            let found = there.get(txn).copied().unwrap_or(0);
-            let is_whole = found == ended.batches;
-            match ended.fate {
-                Some(Fate::Committed) if !is_whole => {
-                    return Err(format!("{txn:?} is committed, and {found} of {} are there", ended.batches));
-                }
-                Some(Fate::Unsure) if found > 0 && !is_whole => {
-                    return Err(format!("of {txn:?} {found} of {} are there", ended.batches));
-                }
-                _ => {}
-            }
-            if ended.commits_offset && found > 0 {
+        for (txn, state) in &*self.transactions.borrow() {
+            if state.commits_offset && state.is_committed() {
                 expected[txn.0] = txn.1 as i64;
             }
         }
-        match (0..expected.len()).find(|producer| expected[*producer] != offsets[*producer]) {
-            Some(producer) => Err(format!(
-                "producer {producer} has committed offset {} with its records, and there is {}",
-                expected[producer], offsets[producer]
-            )),
-            None => Ok(()),
+        if expected != offsets {
+            return Err(format!(
+                "transactions committed offsets {expected:?}, but the group has {offsets:?}"
+            ));
         }
+        Ok(())
     }
 }

@@ -4,10 +4,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
-use engine::base::Offset;
 use engine::record::BatchHeader;
 
-use crate::random::Random;
 use crate::run::topic::Finding;
 
 /// Where the bytes of a batch begin that a leader does not write.
@@ -155,17 +153,19 @@ impl Ledger {
         self.losses.range(since + 1..).any(|(_, (last, end))| first >= *end || epoch > *last)
     }
 
-    /// Somebody wants some of what consumers saw deleted, up to there.
-    pub(super) fn delete(&mut self, random: &mut Random) -> Offset {
-        let places: Vec<i64> = self.seen.values().map(|batch| batch.next).collect();
-        // The end of all is a case of its own.
-        let at = if places.is_empty() {
-            0
+    /// The offset after the last batch that a consumer has read.
+    pub(super) fn consumed_end(&self) -> i64 {
+        self.seen.values().next_back().map_or(0, |batch| batch.next)
+    }
+
+    /// Checks that a replica's log start offset reflects every acknowledged DeleteRecords and nothing else.
+    pub(super) fn check_log_start(&self, start: i64) -> Finding {
+        let allowed = self.gone..=self.deleted;
+        if allowed.contains(&start) {
+            Ok(())
         } else {
-            places[(2 * random.index(places.len())).min(places.len() - 1)]
-        };
-        self.deleted = self.deleted.max(at);
-        Offset(at)
+            Err(format!("log start offset {start} is not in {allowed:?}"))
+        }
     }
 
     fn check_sent(&self, batch: &Batch) -> Finding {
@@ -175,9 +175,7 @@ impl Ledger {
 
     /// Whether a log that begins at `start` may be the one that clients were told of.
     pub(super) fn check(&self, start: i64, log: &[Batch]) -> Finding {
-        if start > self.deleted {
-            return Err(format!("the log begins at {start}: nobody deleted what is behind {}", self.deleted));
-        }
+        self.check_log_start(start)?;
         let (mut next, mut epoch, mut places) = (start, -1, BTreeMap::new());
         let mut newest: BTreeMap<usize, u64> = BTreeMap::new();
         for batch in log {
@@ -196,7 +194,7 @@ impl Ledger {
                 return Err(format!("{batch:?}, {sent:?}, stands behind number {last:?}"));
             }
         }
-        // What reaches over the log start is there, or not.
+        // A batch that contains the log start offset was read before the deletion, so `seen` covers it.
         for (&(first, since), (content, epoch)) in self.acknowledged.range((start, Since::MIN)..) {
             if self.may_be_gone(first, since, *epoch) {
                 continue;
@@ -212,7 +210,7 @@ impl Ledger {
         if let Some(gone) = self.kept.iter().find(|content| keeps_all && !is_there(content)) {
             return Err(format!("{:?} is not there, as its producer was told", self.sent[gone]));
         }
-        for ((first, epoch), batch) in self.seen.range((start, i32::MIN)..) {
+        for ((first, epoch), batch) in self.seen.iter().filter(|(_, batch)| batch.next > start) {
             if places.get(first) != Some(batch) && !self.may_be_gone(*first, *epoch, *epoch) {
                 return Err(format!("a consumer saw {batch:?}, there is {:?}", places.get(first)));
             }

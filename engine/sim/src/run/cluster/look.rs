@@ -1,26 +1,14 @@
 //! What must hold of all replicas: at any time, and once the cluster is at rest.
 
-use engine::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use engine::metadata::PartitionState;
+use engine::base::{LeaderEpoch, NodeId};
 
 use super::brokers::{BROKERS, Brokers, id};
-use super::ledger::{Batch, Partition, batches};
-use crate::joined;
+use super::ledger::Partition;
 use crate::run::topic::Finding;
-use crate::universe::Universe;
-
-/// A partition as metadata knows it.
-fn state(brokers: &Brokers, partition: &Partition) -> Option<(PartitionKey, PartitionState)> {
-    let image = brokers.newest()?;
-    let topic = image.topic(&partition.topic)?;
-    let index = partition.index;
-    let state = topic.partitions.get(index as usize)?.clone();
-    Some((PartitionKey { topic: topic.id, index }, state))
-}
 
 /// What any replica shows, all that are in sync have durably. What was deleted none of them has.
 pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> Finding {
-    let Some((key, state)) = state(brokers, partition) else { return Ok(()) };
+    let Some((key, state)) = brokers.partition(partition) else { return Ok(()) };
     if !state.isr.iter().chain(&state.leader).all(|node| state.replicas.contains(node)) {
         return Err(partition.told(&format!("who has it no more leads it or is in sync: {state:?}")));
     }
@@ -33,7 +21,9 @@ pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> Finding {
         brokers.ends(broker, key, &state).filter(|_| unclean_epoch(broker) == Some(state.unclean_epoch))
     };
     let shown = (0..BROKERS).filter_map(|broker| Some((ends(broker)?.high_watermark, broker))).max();
-    let in_sync = || (0..BROKERS).filter(|broker| state.isr.contains(&id(*broker)));
+    // A replica that lost data stays in the ISR until the loss is detected. The clients check that it does no harm meanwhile.
+    let intact = || (0..BROKERS).filter(|broker| brokers.tampered.get() != Some(*broker));
+    let in_sync = || intact().filter(|broker| state.isr.contains(&id(*broker)));
     let gone = partition.ledger.borrow().gone;
     if let Some(broker) = in_sync().find(|broker| ends(*broker).is_some_and(|ends| ends.log_start.0 < gone)) {
         let broker = id(broker).0;
@@ -54,7 +44,7 @@ pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> Finding {
 
 /// Takes note of unclean elections, and of where the logs of their leaders ended. How many are new.
 pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
-    let Some((key, state)) = state(brokers, partition) else { return 0 };
+    let Some((key, state)) = brokers.partition(partition) else { return 0 };
     let Some((epoch, leader)) = state.unclean_epoch.zip(state.leader) else { return 0 };
     let Some(shard) = brokers.shard(leader.0 as usize - 1, &state) else { return 0 };
     let before = LeaderEpoch(epoch.0 - 1);
@@ -70,7 +60,7 @@ pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
 /// Whether a partition is at rest where all brokers but `absent` run: who can be in sync is, and all that there is can be read.
 pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Option<usize>) -> Finding {
     let told = |what: String| Err(partition.told(&what));
-    let Some((key, state)) = state(brokers, partition) else { return told("nobody knows it".to_owned()) };
+    let Some((key, state)) = brokers.partition(partition) else { return told("nobody knows it".to_owned()) };
     if absent.is_none() && state.reassignment.is_some() {
         return told(format!("its replicas are on their way: {state:?}"));
     }
@@ -113,41 +103,9 @@ pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Optio
     Ok(())
 }
 
-/// Reads all replicas of a partition at rest: they are equal, and what clients were told.
-pub(super) fn check_logs(universe: &Universe, brokers: &Brokers, partition: &Partition) -> Finding {
-    let (key, state) = state(brokers, partition).ok_or("a topic is gone")?;
-    let mut logs: Vec<(i64, Vec<Batch>)> = Vec::new();
-    for node in &state.replicas {
-        let broker = node.0 as usize - 1;
-        let shard = brokers.shard(broker, &state).ok_or("a replica is gone")?;
-        let start = shard.replica_ends(key).ok_or("a replica is gone")?.log_start;
-        let reading = async move {
-            let (mut log, mut next) = (Vec::new(), start);
-            loop {
-                let read = shard.read_copy(key, next, 1 << 20).await.map_err(|error| error.to_string())?;
-                if read.bytes == 0 {
-                    return Ok::<_, String>(log);
-                }
-                log.extend_from_slice(&joined(&read.slices));
-                next = read.next;
-            }
-        };
-        let log = universe.run_until(broker, reading).map_err(|error| partition.told(&error))?;
-        let log = batches(&log);
-        partition
-            .ledger
-            .borrow()
-            .check(start.0, &log)
-            .map_err(|error| partition.told(&format!("broker {}: {error}", node.0)))?;
-        logs.push((start.0, log));
-    }
-    let start = logs.iter().map(|(start, _)| *start).max().unwrap_or(Offset::ZERO.0);
-    let common = |log: &[Batch]| log.iter().copied().filter(|batch| batch.first >= start).collect::<Vec<_>>();
-    let first = common(&logs[0].1);
-    match logs.iter().find(|(_, log)| common(log) != first) {
-        Some((_, other)) => {
-            Err(partition.told(&format!("replicas differ: {first:?} and {:?}", common(other))))
-        }
-        None => Ok(()),
-    }
+/// Whether a partition has a leader and enough in-sync replicas for `acks=all`.
+pub(super) fn is_writable(brokers: &Brokers, partition: &Partition) -> bool {
+    brokers.partition(partition).is_some_and(|(_, state)| {
+        state.leader.is_some() && state.isr.len() >= partition.in_sync_min.min(state.replication_factor())
+    })
 }

@@ -1,11 +1,16 @@
 //! What a seed wants to happen to a cluster, as data: so that a failing run can be made smaller by leaving things out.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::brokers::BROKERS;
+use super::features::{Feature, FeatureOverrides};
+use super::members::MEMBERS;
+use super::transactor;
 use crate::network::NetFaults;
 use crate::random::Random;
 use crate::run::Op;
+use crate::tamper::Corruption;
 
 /// Producers, of which each has a partition of its own or shares one.
 pub(super) const PRODUCERS: usize = 4;
@@ -19,6 +24,20 @@ const FIRST: [usize; 12] = [1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5];
 /// Topics and partitions at most.
 const TOPICS_MAX: u64 = 3;
 const PARTITIONS_MAX: u64 = 2;
+
+/// Partitions of `__consumer_offsets` and of `__transaction_state`.
+pub(super) const INTERNAL_PARTITIONS: i32 = 2;
+
+/// A `segment.ms` that closes many segments in one run.
+const SHORT_SEGMENT_MS: u64 = 300;
+
+const FLAKY_NETWORK: NetFaults = NetFaults {
+    refused_ppm: 50_000,
+    unheard_ppm: 50_000,
+    slow_ppm: 20_000,
+    stalled_ppm: 1_000,
+    cut_ppm: 1_000,
+};
 
 /// A topic that is there from the beginning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,9 +57,15 @@ pub enum Act {
     /// A producer has some more batches to send.
     Send { producer: usize, batches: u64 },
     /// A client deletes the first records of a partition.
-    Delete { partition: usize, draw: u64 },
+    Delete { draw: u64 },
     /// A partition shall have other replicas.
-    Reassign { partition: usize, draw: u64 },
+    Reassign { draw: u64 },
+    /// Preferred elections pass a partition's leadership from replica to replica.
+    RotateLeader { draw: u64 },
+    /// A topic's `flush.messages` changes.
+    SetDurability { flush_messages: u64, draw: u64 },
+    /// A group member leaves and joins again.
+    Rejoin { member: usize },
     /// Nothing gets from one broker to another any more.
     Block { from: usize, to: usize },
     /// Two brokers do not hear each other any more; the third hears both.
@@ -49,16 +74,49 @@ pub enum Act {
     Isolate { broker: usize },
     /// All ways are open again, and all disks well.
     Heal,
-    /// A broker's process ends; with power gone what was not flushed is gone too.
-    Crash { broker: usize, power: bool, down_ms: u64 },
-    /// A broker is asked to stop.
-    Stop { broker: usize, down_ms: u64 },
+    /// A broker's process ends, and starts again later.
+    Stop { broker: usize, how: Shutdown, down_ms: u64 },
+    /// All brokers stop, and start again in any order.
+    Outage { how: Shutdown, down_ms: u64 },
     /// A broker's process stands still.
     Freeze { broker: usize, ms: u64 },
     /// So many of a million operations of its disk fail, and each flush is late, until it stops or all is healed.
     Ail { broker: usize, eio_ppm: u32, late_ms: u64 },
     /// Its wall clock jumps, by minutes: records from an hour ahead would be refused.
     Jump { broker: usize, ms: i64 },
+    /// Its disk has only this much space left, until the broker stops or all is healed.
+    Fill { broker: usize, free_bytes: u64 },
+    /// A snapshot of its disk is taken, while it runs or after a clean shutdown.
+    BackUp { broker: usize, stops: bool },
+    /// A partition's file is corrupted without stopping the broker.
+    Rot { broker: usize, how: Corruption, draw: u64 },
+    /// The broker stops, in an `outage` together with all others, and restarts on a changed disk.
+    Tamper { broker: usize, tampering: Tampering, how: Shutdown, outage: bool, down_ms: u64 },
+}
+
+/// How a broker's process ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shutdown {
+    /// As with SIGTERM.
+    Clean,
+    /// As with SIGKILL.
+    Kill,
+    /// Unflushed writes may be lost or torn.
+    PowerLoss,
+}
+
+/// A change to a stopped broker's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tampering {
+    /// The last backup is restored.
+    RollBack,
+    /// Any one file is corrupted.
+    Corrupt {
+        /// The kind of corruption.
+        how: Corruption,
+        /// Chooses the file.
+        draw: u64,
+    },
 }
 
 /// How a disk is exchanged.
@@ -84,7 +142,18 @@ pub enum Ruin {
 pub struct Plan {
     /// The seed of everything that the plan leaves open.
     pub seed: u64,
+    pub(super) features: BTreeSet<Feature>,
+    /// The only broker that may lose acknowledged data. If there is one, partitions need two in-sync replicas.
+    pub(super) victim: Option<usize>,
     pub(super) topics: Vec<Topic>,
+    /// The topic for transactions and compaction.
+    pub(super) keyed: Option<Topic>,
+    /// `min.insync.replicas` of the coordinators' topics.
+    pub(super) internal_in_sync_min: u16,
+    /// Each start of a broker draws its number of cores, up to this.
+    pub(super) cores_max: u64,
+    /// The monotonic clock at the start of the run.
+    pub(super) uptime: Duration,
     pub(super) faults: NetFaults,
     /// Brokers that are there from the beginning.
     pub(super) first: usize,
@@ -98,8 +167,8 @@ pub struct Plan {
     pub(super) exchange: Option<Exchange>,
     /// There is one more partition, which whoever is left may lead, and in the end its only replica in sync is gone.
     pub(super) ruin: Option<Ruin>,
-    /// Others write in transactions beside the producers, whenever these do.
-    pub(super) transacts: bool,
+    /// The longest time that a transaction stays open after its last write, ms.
+    pub(super) linger_ms_max: u64,
     /// In order.
     pub ops: Vec<Op<Act>>,
 }
@@ -108,87 +177,163 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn of(seed: u64) -> Plan {
-        let mut random = Random::new(seed);
-        let first = FIRST[random.index(FIRST.len())];
+        Plan::with(seed, &FeatureOverrides::default())
+    }
+
+    /// The plan of a seed with some features forced on or off.
+    #[must_use]
+    pub fn with(seed: u64, overrides: &FeatureOverrides) -> Plan {
+        let random = &mut Random::new(seed);
+        let mut features = overrides.draw(random);
+        let first_min = if overrides.on.iter().any(|feature| feature.needs_quorum()) { 3 } else { 1 };
+        let first_max = BROKERS - usize::from(overrides.on.contains(&Feature::Growth));
+        let first = FIRST[random.index(FIRST.len())].clamp(first_min, first_max);
         // Fewer have one voter, and nothing goes on without that one.
         let has_quorum = first >= 3;
+        features.retain(|feature| has_quorum || !feature.needs_quorum());
+        let has = |feature| features.contains(&feature);
+        let has_victim = has_quorum && features.iter().any(|feature| feature.destroys_data());
+        let copies_min = if has_victim { 2 } else { 1 };
         let mut topics: Vec<Topic> =
-            (0..random.within(1..TOPICS_MAX + 1)).map(|_| topic(&mut random, first)).collect();
-        let joins = has_quorum && first < BROKERS && random.coin();
+            (0..random.within(1..TOPICS_MAX + 1)).map(|_| topic(random, first, copies_min)).collect();
+        let joins = has(Feature::Growth) && first < BROKERS;
         if joins {
-            let in_sync_min = random.within(1..3) as u16;
-            topics.push(Topic { partitions: 1, replicas: 3, in_sync_min, ..topic(&mut random, first) });
+            topics.push(Topic { partitions: 1, replicas: 3, ..topic(random, first, copies_min) });
+        }
+        let mut keyed = Topic { partitions: transactor::PARTITIONS, ..topic(random, first, copies_min) };
+        keyed.replicas = keyed.replicas.max(first.min(3) as i16);
+        if has(Feature::Compaction) {
+            keyed.segment_ms = SHORT_SEGMENT_MS;
         }
         let brokers = first + usize::from(joins);
-        let partitions = topics.iter().map(|topic| topic.partitions as usize).sum();
-        let acts = random.within(ACTS_MAX / 2..ACTS_MAX);
-        let ops = (0..acts).map(|_| {
-            let act = draw(&mut random, brokers, partitions);
+        let before_wrap = Duration::from_millis((1 << 32) - random.within(0..10_000));
+        let mut plan = Plan {
+            seed,
+            victim: has_victim.then(|| random.index(first)),
+            topics,
+            keyed: (has(Feature::Transactions) || has(Feature::Compaction)).then_some(keyed),
+            internal_in_sync_min: random.within(copies_min.into()..3) as u16,
+            cores_max: random.within(1..4),
+            uptime: if has(Feature::Overflow) { before_wrap } else { Duration::ZERO },
+            faults: if has(Feature::FlakyNetwork) { FLAKY_NETWORK } else { NetFaults::default() },
+            first,
+            founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
+            absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
+            joins_at: None,
+            exchange: [None, Some(Exchange::Alone), Some(Exchange::InTheDark)][random.index(3)]
+                .filter(|_| joins),
+            ruin: has(Feature::UncleanElection).then(|| [Ruin::Dead, Ruin::Unheard][random.index(2)]),
+            linger_ms_max: [1, 800][random.index(2)],
+            ops: Vec::new(),
+            features,
+        };
+        plan.ops = plan.draw_ops(random, brokers);
+        plan.joins_at = joins.then(|| random.index(plan.ops.len()));
+        plan
+    }
+
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// The settings that all brokers share.
+    pub(super) fn broker_settings(&self) -> Vec<(&'static str, String)> {
+        const LONGER_THAN_ANY_RUN_MS: i32 = 3_600_000;
+        let settings = [
+            ("offsets.topic.num.partitions", INTERNAL_PARTITIONS),
+            ("transaction.state.log.num.partitions", INTERNAL_PARTITIONS),
+            ("min.insync.replicas", self.internal_in_sync_min.into()),
+            ("transaction.state.log.min.isr", self.internal_in_sync_min.into()),
+            ("group.consumer.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            ("group.consumer.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            // Releasing the default ballast would free more space than a run can use.
+            ("ringlog.disk.ballast.bytes", 16 << 10),
+        ];
+        // As broker defaults, these make the coordinators' topics compact too.
+        let compaction = [
+            ("log.cleaner.backoff.ms", 300),
+            ("log.cleaner.delete.retention.ms", 500),
+            ("log.cleaner.min.cleanable.ratio", 0),
+            ("log.roll.ms", 3_000),
+        ];
+        let compaction = compaction.into_iter().filter(|_| self.has(Feature::Compaction));
+        settings.into_iter().chain(compaction).map(|(name, value)| (name, value.to_string())).collect()
+    }
+
+    fn draw_ops(&self, random: &mut Random, brokers: usize) -> Vec<Op<Act>> {
+        let ops = (0..random.within(ACTS_MAX / 2..ACTS_MAX)).map(|_| {
             // Batches come in bursts; the rest leaves time for another leader now and then.
-            let ms = if matches!(act, Act::Send { .. }) { 60 } else { 1_200 };
+            let (act, ms) = match random.coin() {
+                true => (Act::Send { producer: random.index(PRODUCERS), batches: random.within(1..6) }, 60),
+                false => (self.draw_act(random, brokers), 1_200),
+            };
             Op { after: Duration::from_micros(random.within(0..ms * 1_000)), act }
         });
         let mut ops: Vec<Op<Act>> = ops.collect();
-        if random.index(4) == 0 {
-            // A rolling restart, by somebody who does not look whether the last one is back in sync.
+        if self.has(Feature::Restarts) && random.coin() {
+            // A rolling restart that does not wait for replicas to rejoin the ISR.
             let at = random.index(ops.len());
-            let stop = |broker| Op { after: Duration::from_secs(1), act: Act::Stop { broker, down_ms: 200 } };
-            ops.splice(at..at, (0..first).map(stop));
+            let stop = |broker| Act::Stop { broker, how: Shutdown::Clean, down_ms: 200 };
+            ops.splice(
+                at..at,
+                (0..self.first).map(|broker| Op { after: Duration::from_secs(1), act: stop(broker) }),
+            );
         }
-        let absent = (has_quorum && random.coin()).then(|| random.index(brokers));
-        let joins_at = joins.then(|| random.index(ops.len()));
-        let exchange = [None, Some(Exchange::Alone), Some(Exchange::InTheDark)][random.index(3)];
-        let exchange = exchange.filter(|_| joins);
-        let (faults, founders) =
-            (faults(&mut random), if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 });
-        let ruin =
-            [None, None, Some(Ruin::Dead), Some(Ruin::Unheard)][random.index(4)].filter(|_| has_quorum);
-        let transacts = random.coin();
-        Plan { seed, topics, faults, first, founders, absent, joins_at, exchange, ruin, transacts, ops }
+        ops
+    }
+
+    /// Draws an act of an enabled feature, by weight.
+    fn draw_act(&self, random: &mut Random, brokers: usize) -> Act {
+        const HEAL_WEIGHT: usize = 5;
+        let (broker, victim) = (random.index(brokers), self.victim.unwrap_or(0));
+        let other = (broker + 1 + random.index((brokers - 1).max(1))) % brokers;
+        let (down_ms, draw) = (random.within(1..5_000), random.bits());
+        let crash = [Shutdown::Kill, Shutdown::PowerLoss][random.index(2)];
+        let how = if random.index(3) == 0 { Shutdown::Clean } else { crash };
+        // A quick restart returns before the controller has fenced the broker.
+        let (outage, restart_ms) = (random.coin(), if random.coin() { down_ms / 20 } else { down_ms });
+        let tamper = |tampering| Act::Tamper { broker: victim, tampering, how, outage, down_ms: restart_ms };
+        let corruption = Corruption::ALL[random.index(Corruption::ALL.len())];
+        let rot = [Corruption::FlipBit, Corruption::ZeroBlock][random.index(2)];
+        let flush_messages = [1, 10, 1_000_000][random.index(3)];
+        let links = usize::from(broker != other);
+        let acts = [
+            (Feature::DeleteRecords, 5, Act::Delete { draw }),
+            (Feature::Groups, 2, Act::Rejoin { member: random.index(MEMBERS) }),
+            (Feature::Reassignment, 8, Act::Reassign { draw }),
+            (Feature::Elections, 8, Act::RotateLeader { draw }),
+            (Feature::Durability, 8, Act::SetDurability { flush_messages, draw }),
+            (Feature::Crashes, 9, Act::Stop { broker, how: crash, down_ms }),
+            (Feature::Crashes, 3, Act::Stop { broker, how: crash, down_ms: restart_ms }),
+            (Feature::Outages, 2, Act::Outage { how: crash, down_ms: restart_ms }),
+            (Feature::Restarts, 3, Act::Stop { broker, how: Shutdown::Clean, down_ms }),
+            (Feature::CutLinks, 3 * links, Act::Block { from: broker, to: other }),
+            (Feature::CutLinks, 4 * links, Act::Part { a: broker, b: other }),
+            (Feature::Isolation, 6, Act::Isolate { broker }),
+            (Feature::Pauses, 3, Act::Freeze { broker, ms: down_ms }),
+            (Feature::DiskErrors, 2, Act::Ail { broker, eio_ppm: 30_000, late_ms: 0 }),
+            (Feature::SlowDisks, 2, Act::Ail { broker, eio_ppm: 0, late_ms: down_ms / 2 }),
+            (Feature::ClockJumps, 2, Act::Jump { broker, ms: random.within(0..1_200_000) as i64 - 600_000 }),
+            (Feature::FullDisks, 3, Act::Fill { broker, free_bytes: 1 << random.within(10..20) }),
+            (Feature::Corruption, 3, Act::Rot { broker: victim, how: rot, draw }),
+            (Feature::Corruption, 5, tamper(Tampering::Corrupt { how: corruption, draw })),
+            (Feature::Rollback, 3, Act::BackUp { broker: victim, stops: random.coin() }),
+            (Feature::Rollback, 4, tamper(Tampering::RollBack)),
+        ];
+        let enabled = acts.into_iter().filter(|(feature, ..)| self.has(*feature));
+        let mut urn = vec![Act::Heal; HEAL_WEIGHT];
+        urn.extend(enabled.flat_map(|(_, weight, act)| std::iter::repeat_n(act, weight)));
+        urn[random.index(urn.len())]
     }
 }
 
-fn topic(random: &mut Random, brokers: usize) -> Topic {
-    let replicas = [1, 2, 3, 3, brokers][random.index(5)].min(brokers) as i16;
+/// Draws a topic that keeps each acknowledged record on at least `copies_min` brokers.
+fn topic(random: &mut Random, brokers: usize, copies_min: u16) -> Topic {
+    let replicas = [1, 2, 3, 3, brokers][random.index(5)].clamp(copies_min.into(), brokers) as i16;
     Topic {
         partitions: random.within(1..PARTITIONS_MAX + 1) as i32,
         replicas,
-        in_sync_min: random.within(1..3).min(replicas as u64) as u16,
-        segment_ms: [300, 604_800_000][random.index(2)],
-    }
-}
-
-fn faults(random: &mut Random) -> NetFaults {
-    match random.index(3) {
-        0 => NetFaults::default(),
-        _ => NetFaults {
-            refused_ppm: 50_000,
-            unheard_ppm: 50_000,
-            slow_ppm: 20_000,
-            stalled_ppm: 1_000,
-            cut_ppm: 1_000,
-        },
-    }
-}
-
-fn draw(random: &mut Random, brokers: usize, partitions: usize) -> Act {
-    let broker = random.index(brokers);
-    let other = (broker + 1 + random.index((brokers - 1).max(1))) % brokers;
-    let down_ms = random.within(1..5_000);
-    match random.within(0..109) {
-        0..52 => Act::Send { producer: random.index(PRODUCERS), batches: random.within(1..6) },
-        52..60 => Act::Reassign { partition: random.index(partitions), draw: random.bits() },
-        60..64 => Act::Delete { partition: random.index(partitions), draw: random.bits() },
-        64..71 if broker == other => Act::Heal,
-        64..67 => Act::Block { from: broker, to: other },
-        67..71 => Act::Part { a: broker, b: other },
-        71..77 => Act::Isolate { broker },
-        77..85 => Act::Heal,
-        85..97 => Act::Crash { broker, power: random.coin(), down_ms },
-        97..100 => Act::Stop { broker, down_ms },
-        100..103 => Act::Freeze { broker, ms: down_ms },
-        103..105 => Act::Ail { broker, eio_ppm: 30_000, late_ms: 0 },
-        105..107 => Act::Ail { broker, eio_ppm: 0, late_ms: down_ms / 2 },
-        _ => Act::Jump { broker, ms: random.within(0..1_200_000) as i64 - 600_000 },
+        in_sync_min: random.within(copies_min.into()..3).min(replicas as u64) as u16,
+        segment_ms: [SHORT_SEGMENT_MS, 604_800_000][random.index(2)],
     }
 }

@@ -42,6 +42,7 @@ pub(super) struct Producer {
     partition: Rc<Partition>,
     acks: i16,
     is_idempotent: bool,
+    first_sequence: i32,
     /// Batches that it has yet to make.
     wanted: Cell<u64>,
     changed: Signal,
@@ -51,7 +52,7 @@ pub(super) struct Producer {
     epoch: Cell<i32>,
     /// It has to take another id, for what it sent under this one was lost.
     begins_anew: Cell<bool>,
-    /// The sequence numbers at which its batches begin that were taken under this id.
+    /// The sequence numbers at which its batches begin that were taken under this id, counted from `first_sequence`.
     taken: RefCell<BTreeSet<i32>>,
 }
 
@@ -70,7 +71,7 @@ enum Told {
 
 impl Producer {
     /// Every other one is idempotent; every fourth waits for the leader alone.
-    pub(super) fn new(number: usize, partition: Rc<Partition>) -> Producer {
+    pub(super) fn new(number: usize, partition: Rc<Partition>, first_sequence: i32) -> Producer {
         let (acks, is_idempotent) = [(-1, true), (-1, false), (-1, true), (1, false)][number % 4];
         let (wanted, changed, unanswered) = (Cell::new(0), Signal::new(), Cell::new(0));
         let (epoch, begins_anew) = (Cell::new(0), Cell::new(false));
@@ -80,6 +81,7 @@ impl Producer {
             partition,
             acks,
             is_idempotent,
+            first_sequence,
             wanted,
             changed,
             unanswered,
@@ -193,7 +195,7 @@ impl Producer {
             done.push(!matches!(told, Told::Again));
             match told {
                 Told::At(first) => {
-                    brokers.acknowledged.set(brokers.acknowledged.get() + 1);
+                    brokers.story.borrow_mut().acknowledged += 1;
                     // What only its leader had may go with it.
                     if self.acks == -1 {
                         let since = brokers.known_losses(leader, &self.partition);
@@ -201,7 +203,7 @@ impl Producer {
                         let mut ledger = self.partition.ledger.borrow_mut();
                         let is_known = ledger.acknowledge(batch, first, since, epoch)?;
                         drop(ledger);
-                        brokers.duplicates.set(brokers.duplicates.get() + u64::from(is_known));
+                        brokers.story.borrow_mut().duplicates += u64::from(is_known);
                         check_shown(brokers, &self.partition)?;
                     }
                 }
@@ -231,10 +233,11 @@ impl Producer {
         let topic = response.responses.iter().next().ok_or("an answer without its topic")?;
         let told = topic.partition_responses.iter().next().ok_or("an answer without its partition")?;
         let sequence = BatchHeader::peek(batch).map_or(-1, BatchHeader::base_sequence);
+        let sequence = sequence.wrapping_sub(self.first_sequence) & i32::MAX;
         if told.error_code == ErrorCode::None {
             self.taken.borrow_mut().insert(sequence);
         }
-        let is_old = || self.taken.borrow().range(sequence + 1..).count() >= IN_FLIGHT_MAX;
+        let is_old = || self.taken.borrow().range(sequence.saturating_add(1)..).count() >= IN_FLIGHT_MAX;
         match told.error_code {
             ErrorCode::None => Ok(Told::At(told.base_offset)),
             ErrorCode::DuplicateSequenceNumber if self.is_idempotent => Ok(Told::There),
@@ -271,7 +274,7 @@ impl Producer {
         let mut builder = BatchBuilder::new(Codec::None);
         let records = random.within(1..4) as i32;
         if let Some((id, epoch)) = id {
-            builder.set_producer(id, epoch, *sequence);
+            builder.set_producer(id, epoch, self.first_sequence.wrapping_add(*sequence) & i32::MAX);
             *sequence += records;
         }
         let most = if random.index(10) == 0 { LONG_BYTES } else { VALUE_BYTES };
@@ -289,7 +292,7 @@ impl Producer {
 }
 
 /// An id from whichever broker.
-async fn init(brokers: &Brokers, random: &mut Random) -> Option<(ProducerId, ProducerEpoch)> {
+pub(super) async fn init(brokers: &Brokers, random: &mut Random) -> Option<(ProducerId, ProducerEpoch)> {
     const VERSION: i16 = 4;
     let mut connection = brokers.connect(random.index(brokers.count), random)?;
     let body = brokers.call(&mut connection, VERSION, &init_producer_id::Request::default()).await?;

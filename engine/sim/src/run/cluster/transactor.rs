@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::base::{ProducerEpoch, ProducerId, Signal};
-use engine::record::{BatchBuilder, BatchHeader, Codec};
+use engine::record::{BatchBuilder, Codec};
 use wire::{
     ErrorCode, List, Message, Reader, Records, add_offsets_to_txn, add_partitions_to_txn, end_txn,
     find_coordinator, init_producer_id, produce, txn_offset_commit,
@@ -18,7 +18,7 @@ use super::history::{Fate, History, Txn};
 use crate::random::Random;
 
 /// Where they write, and its partitions: one for each of them, whose offset it commits.
-pub(super) const TOPIC: &str = "transactions";
+pub(super) const TOPIC: &str = "keyed";
 pub(super) const PARTITIONS: i32 = 2;
 pub(super) const TRANSACTORS: usize = PARTITIONS as usize;
 
@@ -47,6 +47,8 @@ pub(super) struct Transactor {
     number: usize,
     id: String,
     history: Rc<History>,
+    /// The longest time that a transaction stays open after its last write, ms.
+    linger_ms_max: u64,
     /// Transactions that it has yet to make.
     wanted: Cell<u64>,
     changed: Signal,
@@ -67,10 +69,20 @@ struct Producer {
 }
 
 impl Transactor {
-    pub(super) fn new(number: usize, history: Rc<History>) -> Transactor {
+    pub(super) fn new(number: usize, history: Rc<History>, linger_ms_max: u64) -> Transactor {
         let (wanted, changed, is_busy) = (Cell::new(0), Signal::new(), Cell::new(false));
         let (id, epochs) = (format!("transactor-{number}"), Default::default());
-        Transactor { number, id, history, wanted, changed, is_busy, may_be_fenced: Cell::new(false), epochs }
+        Transactor {
+            number,
+            id,
+            history,
+            linger_ms_max,
+            wanted,
+            changed,
+            is_busy,
+            may_be_fenced: Cell::new(false),
+            epochs,
+        }
     }
 
     /// Each end gives it another epoch, and what it writes to is part of its transaction by that.
@@ -116,7 +128,6 @@ impl Transactor {
                 continue;
             }
             let txn = (self.number, number);
-            self.history.begin(txn);
             known = self.transact(brokers, txn, producer, random).await?;
             number += 1;
             self.wanted.set(self.wanted.get() - 1);
@@ -145,15 +156,14 @@ impl Transactor {
         mut producer: Producer,
         random: &mut Random,
     ) -> Answered<Producer> {
-        let (mut added, mut sent) = (BTreeSet::new(), [0; PARTITIONS as usize]);
+        let mut added = BTreeSet::new();
         let mut is_whole = true;
         for _ in 0..random.within(1..BATCHES_MAX) {
             let partition = random.index(PARTITIONS as usize);
             if added.insert(partition) && !self.is_new() {
                 is_whole &= self.add(brokers, &producer, partition as i32, random).await?.is_some();
             }
-            let batch = self.batch(brokers, txn, &mut producer, (partition, sent[partition]), random);
-            sent[partition] += 1;
+            let batch = self.batch(brokers, txn, &mut producer, partition, random);
             is_whole = is_whole && self.send(brokers, partition as i32, &batch, random).await?.is_some();
             if !is_whole {
                 break;
@@ -163,6 +173,7 @@ impl Transactor {
             self.history.commit_offset(txn);
             is_whole = self.commit_offset(brokers, &producer, txn.1 as i64, random).await?.is_some();
         }
+        brokers.world.sleep(Duration::from_millis(random.within(0..self.linger_ms_max))).await;
         // Who has not heard that a partition is part of it has nothing to end.
         if random.index(FORGETS) == 0 || !self.is_new() && !is_whole {
             self.history.end(txn, Fate::Aborted);
@@ -173,7 +184,7 @@ impl Transactor {
         let ended = self.end(brokers, &producer, committed, random).await?;
         if committed && ended.is_some() {
             self.history.end(txn, Fate::Committed);
-            brokers.acknowledged.set(brokers.acknowledged.get() + 1);
+            brokers.story.borrow_mut().transactions += 1;
         }
         // A batch that nobody answered for may still come, and nobody knows its place.
         Ok(ended.filter(|_| is_whole).map(|(id, epoch)| match self.is_new() {
@@ -210,22 +221,16 @@ impl Transactor {
         brokers: &Brokers,
         txn: Txn,
         producer: &mut Producer,
-        (partition, nth): (usize, u32),
+        partition: usize,
         random: &mut Random,
     ) -> Vec<u8> {
-        let (mut builder, records) = (BatchBuilder::new(Codec::None), random.within(1..4) as i32);
+        let mut builder = BatchBuilder::new(Codec::None);
         let sequence = &mut producer.sequences[partition];
         builder.set_producer(ProducerId(producer.id), ProducerEpoch(producer.epoch), *sequence);
         builder.set_transactional(true);
-        *sequence += records;
-        for record in 0..records as u64 {
-            let value = [txn.0 as u64, txn.1, nth.into(), record, random.bits()].map(u64::to_be_bytes);
-            builder.push(brokers.world.now().wall.0, None, Some(&value.concat()), &[]);
-        }
-        let batch = builder.finish();
-        let checksum = BatchHeader::peek(&batch).expect("a batch").crc();
-        self.history.send(txn, partition as i32, nth, checksum);
-        batch
+        self.history.fill(&mut builder, (txn, partition as i32), brokers.world.now().wall.0, random);
+        *sequence += builder.count();
+        builder.finish()
     }
 
     async fn send(

@@ -1,0 +1,106 @@
+//! Swarm testing: each seed enables a random subset of all features and faults.
+//!
+//! With everything enabled in every run, faults would mask each other. For example, frequent crashes reset the in-memory
+//! state that a compaction bug needs.
+
+use std::collections::BTreeSet;
+
+use clap::ValueEnum;
+
+use crate::random::Random;
+
+/// A workload or a kind of fault that a cluster seed may enable.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
+pub enum Feature {
+    /// Transactional producers that also commit offsets
+    Transactions,
+    /// A compacted topic whose tombstones and transaction markers expire quickly
+    Compaction,
+    /// DeleteRecords at any offset, including inside a batch
+    DeleteRecords,
+    /// Offset commits, and consumer group members that join and leave
+    Groups,
+    /// Partition reassignments and their cancellation
+    Reassignment,
+    /// Preferred leader elections
+    Elections,
+    /// Topics switch between durable and relaxed mode
+    Durability,
+    /// Sequence numbers, producer epochs and 32-bit millisecond counters start near overflow
+    Overflow,
+    /// Another broker joins, and may get an empty disk later
+    Growth,
+    /// A partition loses its only in-sync replica and has an unclean election
+    UncleanElection,
+    /// One broker is killed or loses power
+    Crashes,
+    /// All brokers are killed or lose power at once
+    Outages,
+    /// Clean restarts and rolling restarts
+    Restarts,
+    /// Links between brokers are cut in one or both directions
+    CutLinks,
+    /// A broker is cut off from all other brokers
+    Isolation,
+    /// Connections are refused, delayed, stalled and reset
+    FlakyNetwork,
+    /// A broker's process is suspended
+    Pauses,
+    /// Disk operations fail with EIO
+    DiskErrors,
+    /// Flushes take up to 2.5 seconds
+    SlowDisks,
+    /// Wall clocks jump
+    ClockJumps,
+    /// Disks run out of space
+    FullDisks,
+    /// Files of one broker are corrupted, truncated or removed
+    Corruption,
+    /// One broker's disk is restored from an older snapshot
+    Rollback,
+}
+
+impl Feature {
+    /// Whether a broker can lose acknowledged data to this feature.
+    pub(super) fn destroys_data(self) -> bool {
+        matches!(self, Feature::Durability | Feature::Corruption | Feature::Rollback)
+    }
+
+    /// Whether the feature needs at least three brokers.
+    pub(super) fn needs_quorum(self) -> bool {
+        matches!(self, Feature::Growth | Feature::UncleanElection | Feature::Corruption | Feature::Rollback)
+    }
+}
+
+/// Features that are forced on or off, whatever the seed draws.
+#[derive(Clone, Debug, Default)]
+pub struct FeatureOverrides {
+    /// Always enabled. Takes precedence over `off`.
+    pub on: Vec<Feature>,
+    /// Never enabled.
+    pub off: Vec<Feature>,
+}
+
+impl FeatureOverrides {
+    /// Enables these features and leaves the others to the seed.
+    #[must_use]
+    pub fn with(features: &[Feature]) -> FeatureOverrides {
+        FeatureOverrides { on: features.to_vec(), off: Vec::new() }
+    }
+
+    /// Enables these features and no others.
+    #[must_use]
+    pub fn only(features: &[Feature]) -> FeatureOverrides {
+        FeatureOverrides { on: features.to_vec(), off: Feature::value_variants().to_vec() }
+    }
+
+    /// Draws the features of a seed. Forcing one feature does not change the draw of another.
+    pub(super) fn draw(&self, random: &mut Random) -> BTreeSet<Feature> {
+        let is_enabled = |feature: &Feature| {
+            // Features that destroy data rule out `min.insync.replicas=1`, so they are drawn less often.
+            let is_drawn = random.index(if feature.destroys_data() { 4 } else { 2 }) == 0;
+            self.on.contains(feature) || is_drawn && !self.off.contains(feature)
+        };
+        Feature::value_variants().iter().copied().filter(is_enabled).collect()
+    }
+}

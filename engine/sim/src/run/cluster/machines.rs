@@ -1,0 +1,229 @@
+//! The brokers' machines: starts, stops, and faults of their disks and links.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::io::DiskFault;
+use engine::node::PeerSetup;
+use engine::peer::Secret;
+use uuid::Uuid;
+
+use super::brokers::{BROKERS, Brokers, id};
+use super::features::Feature;
+use super::plan::{Plan, Shutdown};
+use crate::network::Net;
+use crate::node::{SimNode, setup};
+use crate::random::Random;
+use crate::tamper::{Corruption, DiskSnapshot};
+use crate::universe::Universe;
+
+/// A broker retries a failed disk operation after a second, and has completed it within this time.
+const RETRIED_WITHIN: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+struct Machine {
+    /// When the stopped broker starts.
+    starts_at: Option<Duration>,
+    /// Whether the broker's process exists. It may still be starting.
+    is_running: bool,
+    /// The flag that the server keeps in `node.json`: set by a start and cleared by a clean shutdown.
+    unclean: bool,
+    disks_replaced: u128,
+    /// When its disk last stopped being full.
+    full_until: Option<Duration>,
+    /// A snapshot of its disk, with the value of `unclean` at that time.
+    backup: Option<(DiskSnapshot, bool)>,
+}
+
+pub(super) struct Machines<'a> {
+    plan: &'a Plan,
+    universe: &'a Universe,
+    brokers: Rc<Brokers>,
+    machines: [Machine; BROKERS],
+}
+
+impl<'a> Machines<'a> {
+    pub(super) fn new(plan: &'a Plan, universe: &'a Universe, brokers: Rc<Brokers>) -> Machines<'a> {
+        Machines { plan, universe, brokers, machines: Default::default() }
+    }
+
+    /// Schedules the start of a broker, unless it is running.
+    pub(super) fn start_after(&mut self, broker: usize, delay_ms: u64) {
+        let machine = &mut self.machines[broker];
+        machine.starts_at =
+            (!machine.is_running).then(|| self.universe.now() + Duration::from_millis(delay_ms));
+    }
+
+    /// Advances time and starts the brokers that are due.
+    pub(super) fn pass(&mut self, time: Duration) {
+        let end = self.universe.now() + time;
+        loop {
+            let due =
+                (0..BROKERS).filter_map(|broker| Some((self.machines[broker].starts_at?, broker))).min();
+            let Some((at, broker)) = due.filter(|(at, _)| *at <= end) else { break };
+            self.universe.pass(at.saturating_sub(self.universe.now()));
+            self.start(broker);
+        }
+        self.universe.pass(end.saturating_sub(self.universe.now()));
+    }
+
+    fn start(&mut self, broker: usize) {
+        let (plan, machine) = (self.plan, &mut self.machines[broker]);
+        (machine.starts_at, machine.is_running) = (None, true);
+        let cores = self.universe.random(|r| r.within(1..plan.cores_max + 1)) as u16;
+        self.brokers.trace(|| format!("machine {broker} starts broker {} on {cores} cores", id(broker).0));
+        let mut settings = plan.broker_settings();
+        settings.push(("node.id", id(broker).0.to_string()));
+        let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let mut setup = setup(cores, &settings);
+        setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
+        setup.unclean = std::mem::replace(&mut machine.unclean, true);
+        setup.advertised[0].host = format!("machine-{broker}");
+        let founds = broker < plan.founders;
+        let others = (0..plan.founders).filter(|other| founds && *other != broker);
+        let known = self.universe.random(|r| r.index(plan.founders));
+        let peers = PeerSetup {
+            secret: Secret::new("known to all three"),
+            incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
+            brokers: others.map(|other| (id(other), Net::address(other))).collect(),
+            names_itself: founds,
+            bootstrap: if founds { Vec::new() } else { vec![Net::address(known)] },
+            address: Net::address(broker),
+        };
+        let (brokers, net) = (self.brokers.clone(), self.universe.net().clone());
+        let world = self.universe.machine(broker).clone();
+        self.universe.machine(broker).spawn(async move {
+            match SimNode::join(&world, (&net, broker), setup, peers).await {
+                Ok(node) => brokers.put(broker, node),
+                Err(error) => brokers.fail(format!("broker {} does not start: {error}", id(broker).0)),
+            }
+        });
+    }
+
+    /// Stops a broker until its next start is scheduled. Relaxed topics survive a power loss on one replica only, so in runs
+    /// that have them, all brokers but the victim are killed instead.
+    pub(super) fn stop(&mut self, broker: usize, how: Shutdown) {
+        if how != Shutdown::PowerLoss || !self.plan.has(Feature::Durability) {
+            return self.stop_exactly(broker, how);
+        }
+        self.stop_exactly(broker, if self.plan.victim == Some(broker) { how } else { Shutdown::Kill });
+    }
+
+    /// Stops a broker without regard for relaxed topics.
+    pub(super) fn stop_exactly(&mut self, broker: usize, how: Shutdown) {
+        // Starting on a failing disk is covered by the single-machine simulations.
+        self.heal_disk(broker);
+        (self.machines[broker].starts_at, self.machines[broker].is_running) = (None, false);
+        self.brokers.story.borrow_mut().crashes += u64::from(how != Shutdown::Clean);
+        match (how, self.brokers.take(broker)) {
+            (Shutdown::PowerLoss, node) => {
+                drop(node);
+                return self.universe.crash(broker);
+            }
+            (Shutdown::Clean, Some(node)) => self.shut_down(broker, node),
+            (_, node) => drop(node.inspect(SimNode::hang_up)),
+        }
+        self.universe.kill(broker);
+    }
+
+    /// A clean shutdown may only fail with an error that the disk returned a moment ago.
+    fn shut_down(&mut self, broker: usize, node: SimNode) {
+        let (world, machine) = (self.universe.machine(broker), &mut self.machines[broker]);
+        let had_error =
+            world.counters().last_fault.is_some_and(|at| world.now().mono.since(at) < RETRIED_WITHIN);
+        let was_full = machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
+        self.brokers.story.borrow_mut().closes += 1;
+        let result = self.universe.run_until(broker, async move {
+            node.cores[0].leave_cluster().await;
+            let result = node.stop().await;
+            node.hang_up();
+            result
+        });
+        match result {
+            Ok(()) => machine.unclean = false,
+            Err(error) if had_error && error.fault == DiskFault::Io => {}
+            Err(error) if was_full && error.fault == DiskFault::NoSpace => {}
+            Err(error) => self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0)),
+        }
+    }
+
+    /// Cuts the link between two brokers in both directions.
+    pub(super) fn cut_link(&self, a: usize, b: usize) {
+        self.universe.net().block(a, b, true);
+        self.universe.net().block(b, a, true);
+    }
+
+    /// Cuts all links of a broker.
+    pub(super) fn isolate(&self, broker: usize) {
+        self.brokers.story.borrow_mut().isolated += 1;
+        (0..BROKERS).filter(|other| *other != broker).for_each(|other| self.cut_link(broker, other));
+    }
+
+    /// Restores all links, and ends disk errors, slow flushes and full disks.
+    pub(super) fn heal(&mut self) {
+        for from in 0..BROKERS {
+            (0..BROKERS).filter(|to| *to != from).for_each(|to| self.universe.net().block(from, to, false));
+            self.heal_disk(from);
+        }
+    }
+
+    fn heal_disk(&mut self, broker: usize) {
+        let world = self.universe.machine(broker);
+        world.faults(|faults| (faults.eio_ppm, faults.flushes_late) = (0, Duration::ZERO));
+        if world.capacity(None).is_some() {
+            self.machines[broker].full_until = Some(self.universe.now());
+        }
+    }
+
+    /// Gives a stopped broker an empty disk.
+    pub(super) fn replace_disk(&mut self, broker: usize) {
+        self.universe.machine(broker).exchange_disk();
+        self.machines[broker].disks_replaced += 1;
+        self.machines[broker].unclean = false;
+    }
+
+    pub(super) fn back_up(&mut self, broker: usize) {
+        let machine = &mut self.machines[broker];
+        machine.backup = Some((self.universe.machine(broker).snapshot_disk(), machine.unclean));
+    }
+
+    /// Restores a stopped broker's last backup.
+    pub(super) fn roll_back(&mut self, broker: usize) {
+        let machine = &mut self.machines[broker];
+        let (snapshot, unclean) = machine.backup.as_ref().expect("the run begins with a backup");
+        self.universe.machine(broker).restore_disk(snapshot);
+        machine.unclean = *unclean;
+        self.brokers.story.borrow_mut().rollbacks += 1;
+    }
+
+    /// Corrupts one of the files that `pick` accepts. The kind of file is drawn first, because segments and their indexes far
+    /// outnumber the other files.
+    pub(super) fn corrupt(
+        &self,
+        broker: usize,
+        how: Corruption,
+        pick: fn(&str) -> bool,
+        random: &mut Random,
+    ) {
+        let world = self.universe.machine(broker);
+        let mut by_kind: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for name in world.file_names(pick) {
+            let kind = name.rsplit('/').next().unwrap_or(&name).replace(char::is_numeric, "");
+            by_kind.entry(kind).or_default().push(name);
+        }
+        let mut kinds: Vec<Vec<String>> = by_kind.into_values().collect();
+        while !kinds.is_empty() {
+            let mut names = kinds.swap_remove(random.index(kinds.len()));
+            while !names.is_empty() {
+                let name = names.swap_remove(random.index(names.len()));
+                if let Some(position) = world.corrupt_file(&name, how) {
+                    self.brokers.story.borrow_mut().damages += 1;
+                    return self
+                        .brokers
+                        .trace(|| format!("machine {broker}: {how:?} at byte {position} of {name}"));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Members of a consumer group (KIP-848). Across coordinator failovers no partition has two owners and no member epoch
+//! decreases. In a healed cluster every partition has an owner.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::metadata::Image;
+use engine::node::OFFSETS_TOPIC;
+use wire::consumer_group_heartbeat::{Request, Response, TopicPartitions};
+use wire::{ErrorCode, Message, Reader, find_coordinator};
+
+use super::brokers::Brokers;
+use super::transactor::coordinator;
+use crate::random::Random;
+use crate::run::topic::Finding;
+
+pub(super) const MEMBERS: usize = 2;
+
+const GROUP: &str = "members";
+const TOPIC: &str = "t0";
+const VERSION: i16 = 1;
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+const HEARTBEAT_MS_MAX: u64 = 800;
+
+#[derive(Clone, Default, Debug)]
+struct Member {
+    epoch: i32,
+    owned: Vec<i32>,
+    wants_to_leave: bool,
+}
+
+#[derive(Default)]
+pub(super) struct GroupMembers([RefCell<Member>; MEMBERS]);
+
+impl GroupMembers {
+    /// Makes a member leave the group and join it again.
+    pub(super) fn rejoin(&self, number: usize) {
+        self.0[number].borrow_mut().wants_to_leave = true;
+    }
+
+    /// Describes the assignment if it is incomplete.
+    pub(super) fn is_behind(&self, brokers: &Brokers) -> Option<String> {
+        let partitions = brokers.newest()?.topic(TOPIC)?.partitions.len();
+        let owned: usize = self.0.iter().map(|member| member.borrow().owned.len()).sum();
+        (owned < partitions).then(|| format!("the group's assignment is incomplete: {:?}", self.0))
+    }
+
+    /// Sends one member's heartbeats until the run ends.
+    pub(super) async fn run(self: Rc<Self>, number: usize, brokers: Rc<Brokers>, mut random: Random) {
+        loop {
+            brokers.world.sleep(Duration::from_millis(random.within(1..HEARTBEAT_MS_MAX))).await;
+            let mut member = self.0[number].borrow().clone();
+            if member.wants_to_leave {
+                self.0[number].take();
+                member = Member { epoch: LEAVE_EPOCH, ..Member::default() };
+            }
+            let body = heartbeat(&brokers, number, &member, &mut random).await;
+            let Some(body) = body.filter(|_| member.epoch != LEAVE_EPOCH) else { continue };
+            brokers.story.borrow_mut().beats += 1;
+            if let Err(error) = self.apply(number, &body) {
+                return brokers.fail(format!("group member {number}: {error}"));
+            }
+        }
+    }
+
+    fn apply(&self, number: usize, body: &[u8]) -> Finding {
+        let response = Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
+        let mut member = self.0[number].borrow_mut();
+        match response.error_code {
+            ErrorCode::None if response.member_epoch < member.epoch => {
+                return Err(format!("epoch {} follows epoch {}", response.member_epoch, member.epoch));
+            }
+            ErrorCode::None => member.epoch = response.member_epoch,
+            // Lost responses can leave a member more than one epoch behind.
+            ErrorCode::FencedMemberEpoch => *member = Member::default(),
+            code if code.is_retriable() => {}
+            code => return Err(format!("the heartbeat failed with {code:?}")),
+        }
+        if let Some(assignment) = response.assignment {
+            member.owned =
+                assignment.topic_partitions.into_iter().flat_map(|topic| topic.partitions).collect();
+        }
+        let mut others = (0..MEMBERS).filter(|other| *other != number).map(|other| self.0[other].borrow());
+        match others.find(|other| other.owned.iter().any(|index| member.owned.contains(index))) {
+            Some(other) => Err(format!("a partition has two owners: {member:?} and {other:?}")),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn heartbeat(
+    brokers: &Brokers,
+    number: usize,
+    member: &Member,
+    random: &mut Random,
+) -> Option<Vec<u8>> {
+    let broker = coordinator(brokers, (find_coordinator::KEY_GROUP, GROUP), random).await?;
+    let leader_epochs = |image: Image| -> Option<Vec<_>> {
+        Some(image.topic(OFFSETS_TOPIC)?.partitions.iter().map(|state| state.leader_epoch).collect())
+    };
+    // As in Kafka, a deposed coordinator may still respond from memory, so its responses prove nothing.
+    if leader_epochs(brokers.image(broker)?) != leader_epochs(brokers.newest()?) {
+        return None;
+    }
+    let (topic_id, joins) = (brokers.newest()?.topic(TOPIC)?.id.0, member.epoch == JOIN_EPOCH);
+    let owned = member.owned.iter().map(|index| TopicPartitions { topic_id, partitions: vec![*index] });
+    let member_id = format!("member-{number}");
+    let request = Request {
+        group_id: GROUP,
+        member_id: &member_id,
+        member_epoch: member.epoch,
+        rebalance_timeout_ms: if joins { i32::MAX } else { -1 },
+        subscribed_topic_names: joins.then(|| vec![TOPIC]),
+        topic_partitions: Some(owned.collect()),
+        ..Request::default()
+    };
+    brokers.request(broker, (VERSION, &request), random).await
+}

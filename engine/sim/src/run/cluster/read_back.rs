@@ -1,0 +1,108 @@
+//! Reads every replica of a healed cluster through Fetch, at both isolation levels.
+
+use std::time::Duration;
+
+use wire::ErrorCode;
+
+use super::brokers::{Brokers, id};
+use super::fetch::{FetchPosition, FetchedRange, IsolationLevel, fetch};
+use super::ledger::{Partition, batches};
+use crate::random::Random;
+use crate::run::topic::Finding;
+
+/// A replica must be readable within this time. The read may be what detects corruption and starts the repair.
+const READABLE_WITHIN: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// One replica's log at one isolation level.
+pub(super) struct ReplicaLog {
+    broker: usize,
+    pub(super) isolation: IsolationLevel,
+    pub(super) log_start: i64,
+    pub(super) range: FetchedRange,
+}
+
+impl ReplicaLog {
+    /// Prefixes a failure with the replica that showed it.
+    pub(super) fn failure(&self, error: &str) -> String {
+        format!("broker {}, {:?}: {error}", id(self.broker).0, self.isolation)
+    }
+}
+
+/// Reads each replica up to the highest log end offset, so a transaction that never ends fails the read.
+pub(super) async fn read_replicas(
+    brokers: &Brokers,
+    partition: &Partition,
+    random: &mut Random,
+) -> Result<Vec<ReplicaLog>, String> {
+    let (key, state) = brokers.partition(partition).ok_or("the topic is gone")?;
+    let replicas = || state.replicas.iter().map(|node| node.0 as usize - 1);
+    let ends = replicas().filter_map(|broker| brokers.ends(broker, key, &state));
+    let end = ends.map(|ends| ends.log_end.0).max().ok_or("no broker hosts the partition")?;
+    // Either level must work without the other one having triggered a repair.
+    let mut levels = [IsolationLevel::ReadCommitted, IsolationLevel::ReadUncommitted];
+    levels.rotate_left(random.index(2));
+    let mut logs = Vec::new();
+    for (broker, isolation) in replicas().flat_map(|broker| levels.map(|level| (broker, level))) {
+        let deadline = brokers.world.now().mono.after(READABLE_WITHIN);
+        logs.push(loop {
+            // Each attempt starts over, because compaction may remove a tombstone during the backoff.
+            let log_start = brokers.ends(broker, key, &state).map_or(0, |ends| ends.log_start.0);
+            let range = FetchedRange { next: log_start, ..Default::default() };
+            let mut log = ReplicaLog { broker, isolation, log_start, range };
+            let code = read_to(brokers, partition, &mut log, end, random).await?;
+            if log.range.next >= end {
+                break log;
+            }
+            if brokers.world.now().mono >= deadline {
+                let (next, batches) = (log.range.next, log.range.describe());
+                return Err(
+                    log.failure(&format!("stuck at offset {next} of {end} with error {code:?}\n{batches}"))
+                );
+            }
+            brokers.world.sleep(RETRY_BACKOFF).await;
+        });
+    }
+    Ok(logs)
+}
+
+/// Fetches until `end`, an error or an empty response. Returns the last error code.
+async fn read_to(
+    brokers: &Brokers,
+    partition: &Partition,
+    log: &mut ReplicaLog,
+    end: i64,
+    random: &mut Random,
+) -> Result<ErrorCode, String> {
+    while log.range.next < end {
+        let (leader_epoch, offset) = (brokers.leader_epoch(partition), log.range.next);
+        let position = FetchPosition { broker: log.broker, leader_epoch, offset, isolation: log.isolation };
+        match fetch(brokers, partition, position, random).await? {
+            Ok(range) if range.next > offset => log.range.extend(range),
+            Ok(_) => break,
+            Err(code) => return Ok(code),
+        }
+    }
+    Ok(ErrorCode::None)
+}
+
+/// Checks each log against the partition's ledger.
+pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> Finding {
+    let ledger = partition.ledger.borrow();
+    logs.iter().try_for_each(|log| {
+        ledger.check(log.log_start, &batches(&log.range.bytes)).map_err(|error| log.failure(&error))
+    })
+}
+
+/// Checks that the replicas of an uncompacted partition serve the same batches.
+pub(super) fn check_identical(logs: &[ReplicaLog]) -> Finding {
+    let start = logs.iter().map(|log| log.log_start).max().unwrap_or(0);
+    let common = |log: &ReplicaLog| {
+        batches(&log.range.bytes).into_iter().filter(|batch| batch.next > start).collect::<Vec<_>>()
+    };
+    let first = common(&logs[0]);
+    match logs.iter().find(|log| common(log) != first) {
+        Some(log) => Err(log.failure(&format!("replicas differ\n{first:?}\n{:?}", common(log)))),
+        None => Ok(()),
+    }
+}

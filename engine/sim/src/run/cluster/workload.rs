@@ -1,0 +1,194 @@
+//! The partitions of a run and the clients that use them.
+
+use std::rc::Rc;
+
+use engine::node::OFFSETS_TOPIC;
+
+use super::admin::{LOSSY, delete};
+use super::auditor::Auditor;
+use super::brokers::Brokers;
+use super::committer::Committer;
+use super::consumer::consume;
+use super::features::Feature;
+use super::ledger::Partition;
+use super::look::is_writable;
+use super::members::{GroupMembers, MEMBERS};
+use super::plan::{INTERNAL_PARTITIONS, PRODUCERS, Plan};
+use super::producer::Producer;
+use super::read_back::{check_identical, check_ledger, read_replicas};
+use super::transactor::TOPIC;
+use crate::random::Random;
+use crate::run::topic::Finding;
+
+const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// With [`Feature::Overflow`], sequence numbers wrap within this many records.
+const RECORDS_BEFORE_WRAP_MAX: u64 = 40;
+
+pub(super) struct Workload {
+    brokers: Rc<Brokers>,
+    /// Partitions that are checked batch by batch against their ledgers.
+    plain: Vec<Rc<Partition>>,
+    /// Partitions that the auditor checks record by record.
+    keyed: Vec<Rc<Partition>>,
+    /// Partitions of the coordinators.
+    internal: Vec<Rc<Partition>>,
+    producers: Vec<Rc<Producer>>,
+    /// One idempotent producer per plain partition, which proves that the partition is writable after the faults.
+    probes: Vec<Rc<Producer>>,
+    groups: Option<(Rc<Committer>, Rc<GroupMembers>)>,
+    auditor: Option<Rc<Auditor>>,
+}
+
+fn partitions_of(topic: &str, count: i32, in_sync_min: u16) -> Vec<Rc<Partition>> {
+    let partition = |index| Partition {
+        topic: topic.to_owned(),
+        index,
+        in_sync_min: in_sync_min.into(),
+        may_lose: topic == LOSSY,
+        ledger: Default::default(),
+    };
+    (0..count).map(partition).map(Rc::new).collect()
+}
+
+impl Workload {
+    pub(super) fn new(plan: &Plan, brokers: Rc<Brokers>, random: &mut Random) -> Workload {
+        let mut plain = Vec::new();
+        for (number, topic) in plan.topics.iter().enumerate() {
+            plain.extend(partitions_of(&format!("t{number}"), topic.partitions, topic.in_sync_min));
+        }
+        let mut targets: Vec<usize> = (0..PRODUCERS).map(|_| random.index(plain.len())).collect();
+        if plan.ruin.is_some() {
+            // One of these two producers is idempotent.
+            targets[1..3].fill(plain.len());
+            plain.extend(partitions_of(LOSSY, 1, 1));
+        }
+        let mut producer = |number, target: usize| {
+            let near_wrap = i32::MAX - random.within(0..RECORDS_BEFORE_WRAP_MAX) as i32;
+            let first_sequence = if plan.has(Feature::Overflow) { near_wrap } else { 0 };
+            Rc::new(Producer::new(number, plain[target].clone(), first_sequence))
+        };
+        let producers =
+            targets.into_iter().enumerate().map(|(number, target)| producer(number, target)).collect();
+        let probes = (0..plain.len()).map(|target| producer(PRODUCERS * (target + 1), target)).collect();
+        let keyed =
+            plan.keyed.map_or(Vec::new(), |topic| partitions_of(TOPIC, topic.partitions, topic.in_sync_min));
+        let transacts = plan.has(Feature::Transactions);
+        let internal =
+            [(OFFSETS_TOPIC, transacts || plan.has(Feature::Groups)), (TRANSACTIONS_TOPIC, transacts)]
+                .into_iter()
+                .filter(|(_, is_used)| *is_used)
+                .flat_map(|(topic, _)| partitions_of(topic, INTERNAL_PARTITIONS, plan.internal_in_sync_min))
+                .collect();
+        let groups = plan.has(Feature::Groups).then(Default::default);
+        let auditor = plan.keyed.map(|_| Rc::new(Auditor::new(plan, &keyed)));
+        Workload { brokers, plain, keyed, internal, producers, probes, groups, auditor }
+    }
+
+    /// Starts the clients. They run until the simulation ends.
+    pub(super) fn start(&self, random: &mut Random) {
+        let (brokers, world) = (&self.brokers, &self.brokers.world);
+        for producer in self.producers.iter().chain(&self.probes) {
+            world.spawn(producer.clone().run(brokers.clone(), random.split()));
+        }
+        world.spawn(consume(brokers.clone(), self.plain.clone(), random.split()));
+        self.auditor.iter().for_each(|auditor| auditor.start(brokers, random));
+        if let Some((committer, members)) = self.groups.clone() {
+            for number in 0..MEMBERS {
+                world.spawn(members.clone().run(number, brokers.clone(), random.split()));
+            }
+            let (brokers, random) = (brokers.clone(), random.split());
+            world.spawn(async move { committer.run(&brokers, random).await });
+        }
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &Rc<Partition>> {
+        self.user_partitions().chain(&self.internal)
+    }
+
+    pub(super) fn user_partitions(&self) -> impl Iterator<Item = &Rc<Partition>> {
+        self.plain.iter().chain(&self.keyed)
+    }
+
+    pub(super) fn internal_partitions(&self) -> &[Rc<Partition>] {
+        &self.internal
+    }
+
+    /// Draws a plain or a keyed partition for an administrator's request.
+    pub(super) fn draw_user_partition(&self, random: &mut Random) -> Rc<Partition> {
+        let class = if self.keyed.is_empty() || random.coin() { &self.plain } else { &self.keyed };
+        let candidates: Vec<_> = class.iter().filter(|partition| !partition.may_lose).collect();
+        candidates[random.index(candidates.len())].clone()
+    }
+
+    /// Draws a partition of any kind, including the coordinators'.
+    pub(super) fn draw_partition(&self, random: &mut Random) -> Rc<Partition> {
+        if self.internal.is_empty() || random.index(4) > 0 {
+            return self.draw_user_partition(random);
+        }
+        self.internal[random.index(self.internal.len())].clone()
+    }
+
+    /// Gives work to one producer and to the clients of the keyed topic.
+    pub(super) fn send(&self, producer: usize, batches: u64) {
+        self.producers[producer].ask(batches);
+        self.auditor.iter().for_each(|auditor| auditor.ask());
+    }
+
+    /// Gives work to every client that writes.
+    pub(super) fn send_everywhere(&self, batches: u64) {
+        self.producers.iter().for_each(|producer| producer.ask(batches));
+        self.probes.iter().for_each(|probe| probe.ask(1));
+        self.auditor.iter().for_each(|auditor| auditor.ask());
+    }
+
+    pub(super) fn rejoin(&self, member: usize) {
+        self.groups.iter().for_each(|(_, members)| members.rejoin(member));
+    }
+
+    /// Deletes some of the records that a consumer has read.
+    pub(super) async fn delete_records(&self, partition: &Partition, random: &mut Random) -> Finding {
+        let limit = match &self.auditor {
+            Some(auditor) if partition.topic == TOPIC => auditor.deletable(partition.index as usize),
+            _ => partition.ledger.borrow().consumed_end(),
+        };
+        delete(&self.brokers, partition, limit, random).await
+    }
+
+    /// Checks that every plain partition with enough in-sync replicas has acknowledged its probe.
+    pub(super) fn check_probes(&self) -> Finding {
+        let mut due = self
+            .plain
+            .iter()
+            .zip(&self.probes)
+            .filter(|(partition, _)| is_writable(&self.brokers, partition));
+        due.find_map(|(_, probe)| probe.is_behind()).map_or(Ok(()), Err)
+    }
+
+    /// Checks that all clients have finished their work.
+    pub(super) fn check_finished(&self) -> Finding {
+        let behind = self.producers.iter().chain(&self.probes).find_map(|producer| producer.is_behind());
+        let behind = behind.or_else(|| self.auditor.as_ref()?.is_behind());
+        behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
+    }
+
+    /// Compares every replica and the committed offsets with the responses that clients received.
+    pub(super) async fn verify(&self, random: &mut Random) -> Finding {
+        let brokers = &*self.brokers;
+        for partition in &self.plain {
+            let logs = read_replicas(brokers, partition, random).await;
+            logs.and_then(|logs| check_ledger(partition, &logs).and_then(|()| check_identical(&logs)))
+                .map_err(|error| partition.told(&error))?;
+        }
+        if let Some(auditor) = &self.auditor {
+            auditor.check(brokers, random).await?;
+        }
+        if let Some((committer, _)) = &self.groups {
+            committer.check(brokers, random.split()).await?;
+        }
+        for partition in &self.internal {
+            read_replicas(brokers, partition, random).await.map_err(|error| partition.told(&error))?;
+        }
+        Ok(())
+    }
+}
