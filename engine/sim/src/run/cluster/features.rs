@@ -97,8 +97,9 @@ impl FeatureOverrides {
     /// Draws the features of a seed. Forcing one feature does not change the draw of another.
     pub(super) fn draw(&self, random: &mut Random) -> BTreeSet<Feature> {
         let is_enabled = |feature: &Feature| {
-            // Features that destroy data rule out `min.insync.replicas=1`, so they are drawn less often.
-            let is_drawn = random.index(if feature.destroys_data() { 4 } else { 2 }) == 0;
+            // Features that destroy data rule out `min.insync.replicas=1`, and an unclean election doubles a run's length.
+            let is_rare = feature.destroys_data() || *feature == Feature::UncleanElection;
+            let is_drawn = random.index(if is_rare { 4 } else { 2 }) == 0;
             self.on.contains(feature) || is_drawn && !self.off.contains(feature)
         };
         Feature::value_variants().iter().copied().filter(is_enabled).collect()

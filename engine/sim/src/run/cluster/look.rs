@@ -71,7 +71,9 @@ pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Optio
         return told(format!("{:?} has a replica that it should not have", id(broker)));
     }
     let absent = absent.map(id);
-    if state.isr.iter().all(|node| Some(*node) == absent) {
+    let is_absent = |node: &NodeId| Some(*node) == absent;
+    let is_awaited = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr).any(is_absent);
+    if is_awaited && state.isr.iter().chain(&state.elr).all(is_absent) {
         // Nobody else has all of it.
         return if partition.may_lose { told("nobody who is left leads it".to_owned()) } else { Ok(()) };
     }
