@@ -183,6 +183,22 @@ bugs! {
     AnswerForReplaced,
     /// Nobody takes the place of a broker that is gone.
     KeepDead,
+    /// A follower accepts replication requests from a deposed leader.
+    FollowOlderLeader,
+    /// A follower compares only its log end offset with the leader's, not the last epoch.
+    CompareEndsAlone,
+    /// The controller accepts an ISR change from a deposed leader.
+    AcceptStaleIsrChange,
+    /// An observer receives metadata entries that are not committed.
+    SendUncommittedMetadata,
+    /// A broker that returns with an empty disk is treated as if it had only restarted.
+    IgnoreReplacedDisk,
+    /// A leader accepts responses to replication requests that it has given up.
+    AcceptStaleResponse,
+    /// A follower joins the ISR before it has reached the high watermark.
+    JoinIsrEarly,
+    /// The active controller accepts a change that was decided on outdated metadata.
+    AcceptStaleProposal,
     /// Who reads committed records sees what is open.
     ReadOpenTransactions,
     /// A transaction has ended as soon as its marker is appended.

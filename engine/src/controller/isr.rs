@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::eligible::demote;
 use super::membership::next_state;
-use crate::base::{LeaderEpoch, NodeId, PartitionKey};
+use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::metadata::{Image, MetadataRecord};
 
 /// A leader's request for a new ISR, with the epochs of the metadata that the request is based on.
@@ -44,16 +44,17 @@ impl IsrChange {
 /// Grants the requests of `leader` that are still current. Followers that are fenced, or have restarted since, are left out.
 #[must_use]
 pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<MetadataRecord> {
-    let granted = changes.iter().filter(|change| !change.is_stale(image)).filter_map(|change| {
+    let granted = changes.iter().filter_map(|change| {
         let old = image.partition(change.key)?;
         let is_leader = old.leader == Some(leader) && old.leader_epoch == change.leader_epoch;
+        let is_current = is_leader && !change.is_stale(image) || planted(Bug::AcceptStaleIsrChange);
         let is_member = |&node: &NodeId| {
             node == leader || image.is_live(node) && change.isr.contains(&(node, image.incarnation(node)))
         };
         let isr: Vec<NodeId> = old.replicas.iter().copied().filter(is_member).collect();
         // A leader requests the ISR that it already has in order to have the ELR pruned.
         let prunes = old.holds_high_watermark() && isr.len() == change.isr.len();
-        if !is_leader || isr == old.isr && !prunes {
+        if !is_current || isr == old.isr && !prunes {
             return None;
         }
         let mut state = next_state(old, isr, old.leader);

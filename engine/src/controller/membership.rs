@@ -58,7 +58,7 @@ pub fn register_records(
     match image.session(*node) {
         Some(now) if now == session && is_known => return Vec::new(),
         Some(before) if before.incarnation != session.incarnation => {
-            let is_exchanged = before.directory != session.directory;
+            let is_exchanged = before.directory != session.directory && !planted(Bug::IgnoreReplacedDisk);
             let ended = end_life(image, *node, before, |key| is_exchanged || may_lack(key), is_there);
             if !ended.is_empty() {
                 return ended;

@@ -2,7 +2,7 @@
 
 use super::observer::{NotTaken, Observer};
 use super::voter::Voter;
-use crate::base::TopicId;
+use crate::base::{Bug, TopicId, planted};
 use crate::io::Disk;
 use crate::metadata::{AppendError, Ballot, EncodedEntry, Image, OpenError, Position, ReplicaKey};
 
@@ -80,7 +80,9 @@ impl<D: Disk> Member<D> {
     #[must_use]
     pub fn behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
         match self {
-            _ if after.index >= self.certain().position().index => Some(Vec::new()),
+            _ if after.index >= self.certain().position().index && !planted(Bug::SendUncommittedMetadata) => {
+                Some(Vec::new())
+            }
             Member::Voter(voter) => voter.committed_behind(after),
             Member::Observer(observer) => observer.behind(after),
         }

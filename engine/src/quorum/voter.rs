@@ -178,7 +178,9 @@ impl<D: Disk> Voter<D> {
     /// The committed entries behind `after`; `None` if not all of them are kept.
     #[must_use]
     pub fn committed_behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
-        self.machine.written_between(after, self.certain.position().index)
+        let committed = self.certain.position().index;
+        self.machine
+            .written_between(after, if planted(Bug::SendUncommittedMetadata) { u64::MAX } else { committed })
     }
 
     /// What became of the changes that this voter has proposed, of those where that is new.

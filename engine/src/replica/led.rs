@@ -388,7 +388,9 @@ impl Led {
         log_start: Offset,
         now: Instant,
     ) {
-        let Some(follower) = self.follower(node).filter(|follower| follower.turn == turn) else { return };
+        let is_current =
+            |follower: &&mut Follower| follower.turn == turn || planted(Bug::AcceptStaleResponse);
+        let Some(follower) = self.follower(node).filter(is_current) else { return };
         match what {
             What::Taken(end) => {
                 if std::mem::take(&mut follower.asked) {
@@ -501,6 +503,7 @@ impl Led {
                 false => {
                     let joins = follower.is_known && follower.held.is_some() && follower.joins(now);
                     joins && has >= high_watermark.max(began) && follower.starts >= log_start
+                        || follower.is_known && planted(Bug::JoinIsrEarly)
                 }
             }
         };

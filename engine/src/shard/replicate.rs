@@ -315,7 +315,7 @@ impl<D: Disk> Shard<D> {
     ) -> Result<Appended, AppendError> {
         let header = header_of_copy(batch, from)?;
         loop {
-            if self.leader_epoch(key) > Some(epoch) {
+            if self.leader_epoch(key) > Some(epoch) && !planted(Bug::FollowOlderLeader) {
                 return Err(AppendError::NotLeader);
             }
             let ends = self.replica_ends(key).ok_or(AppendError::UnknownPartition)?;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::word::{Verdict, Word};
-use crate::base::{CoreId, Instant, NodeId};
+use crate::base::{Bug, CoreId, Instant, NodeId, planted};
 use crate::io::Runtime;
 use crate::metadata::{AppendError, MetadataRecord, Position};
 use crate::node::control::ControlError;
@@ -79,7 +79,7 @@ impl<R: Runtime> Core<R> {
         let control = self.control();
         let proposed = self
             .with_voter(|voter| {
-                if voter.last() != base {
+                if voter.last() != base && !planted(Bug::AcceptStaleProposal) {
                     return Err(NotMade::Stale(voter.last().index));
                 }
                 if records.is_empty() {

@@ -105,7 +105,7 @@ impl<R: Runtime> Core<R> {
         }
         match self.shard.leader_epoch(key) {
             // Whoever leads under an older epoch leads no more.
-            Some(newest) if epoch < newest => return REFUSED,
+            Some(newest) if epoch < newest && !planted(Bug::FollowOlderLeader) => return REFUSED,
             // Metadata says so too, soon.
             Some(newest) if epoch > newest => self.step_down(key, epoch),
             Some(_) if self.replicas.led.borrow().contains_key(&key) => return REFUSED,
@@ -145,7 +145,8 @@ impl<R: Runtime> Core<R> {
             return REFUSED;
         };
         // Of what is deleted there the leader knows no epoch.
-        let is_compared = ends.log_start < ends.log_end && from > copy.log_start;
+        let is_compared =
+            ends.log_start < ends.log_end && from > copy.log_start && !planted(Bug::CompareEndsAlone);
         let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == copy.before);
         if !(is_same || goes_on) || self.shard.is_fenced(key) {
             return (What::Parted(ends.last_epoch, ends.log_end), None);
