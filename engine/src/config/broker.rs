@@ -16,7 +16,8 @@ use super::given::{Defaults, Given, Layer, Origin};
 use super::group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 use super::interbroker_security;
 use super::listener::{self, Listener};
-use super::peers::{self, PeerSettings};
+use super::liveness::{self, LivenessSettings};
+use super::peers::{self, PeerSettings, PeerSources};
 use super::security::{SecuritySettings, Store};
 use super::security_values;
 use super::tables;
@@ -50,6 +51,8 @@ pub struct BrokerSettings {
     pub advertised: Vec<Listener>,
     /// How it talks to other brokers; `None` where it does not.
     pub peers: Option<PeerSettings>,
+    /// Timeouts of failure detection.
+    pub liveness: LivenessSettings,
     /// `broker.rack`.
     pub rack: Option<String>,
     /// `replica.selector.class`: consumers are sent to a replica in their rack.
@@ -142,7 +145,8 @@ impl BrokerSettings {
                     Some(main) if layer.values.contains_key(main) || value == "-1" => continue,
                     Some(main) => main,
                 };
-                given.entry(name).or_default().push(Given { value, origin: layer.origin });
+                // Of two layers with the same origin, the later one wins.
+                given.entry(name).or_default().insert(0, Given { value, origin: layer.origin });
             }
         }
         BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None)
@@ -267,9 +271,9 @@ impl BrokerSettings {
         let asks = |(name, list): (&&'static str, &Vec<Given>)| {
             let def = def(name)?;
             let given = at_start(list)?;
-            let used = [peers::VOTERS, peers::BOOTSTRAP].contains(&def.name) && self.peers.is_some();
-            let idle =
-                !used && def.support != Support::Works && def.default.unwrap_or_default() != given.value;
+            let is_unused = [peers::VOTERS, peers::BOOTSTRAP].contains(&def.name) && self.peers.is_none();
+            let idle = (is_unused || def.support != Support::Works)
+                && def.default.unwrap_or_default() != given.value;
             idle.then_some(def.name)
         };
         self.given.iter().filter_map(asks).collect()
@@ -348,8 +352,7 @@ impl BrokerSettings {
         security: Option<Arc<SecuritySettings>>,
     ) -> Result<BrokerSettings, ConfigError> {
         for list in given.values_mut() {
-            // Stable, so that of two layers with one origin the later wins.
-            list.reverse();
+            // The sort is stable, so resolving again with dynamic settings keeps the order within an origin.
             list.sort_by_key(|g| std::cmp::Reverse(g.origin));
         }
         let text = |name: &str| -> Option<&str> {
@@ -376,11 +379,25 @@ impl BrokerSettings {
             None => Arc::new(security_values::resolve(&listeners, map, &of_all, of_listeners)?),
         };
         let advertised = listener::parse_advertised(text("advertised.listeners"), &listeners, controllers)?;
-        let [listen, secret, voters, servers] =
-            [peers::LISTEN, peers::SECRET, peers::VOTERS, peers::BOOTSTRAP]
-                .map(|name| text(name).unwrap_or_default());
-        let peers =
-            peers::parse(listen, !secret.is_empty() || security.interbroker.is_some(), voters, servers)?;
+        let node_id = NodeId(int("node.id") as i32);
+        // `--listen` replaces the client listeners of a file, but not its controller listener.
+        let controller_of = |name: &str| {
+            given.get(name)?.iter().find_map(|given| listener::find_controller(&given.value, controllers))
+        };
+        let peers = peers::parse(&PeerSources {
+            node_id,
+            listen: text(peers::LISTEN).unwrap_or_default(),
+            voters: text(peers::VOTERS).unwrap_or_default(),
+            bootstrap: text(peers::BOOTSTRAP).unwrap_or_default(),
+            has_secret: text(peers::SECRET).is_some_and(|secret| !secret.is_empty()),
+            is_read_only: bool("server.read_only"),
+            controller: controller_of("listeners"),
+            advertised_controller: controller_of("advertised.listeners"),
+            advertised: &advertised,
+            security: &security,
+        })?;
+        let timeout =
+            |name: &str| Duration::from_millis(long(name).max(0).unsigned_abs()).max(liveness::TIMEOUT_MIN);
         for (name, min, max) in [
             (
                 "group.consumer.session.timeout.ms",
@@ -405,10 +422,15 @@ impl BrokerSettings {
             return Err(ConfigError::new(heartbeat, &long(heartbeat).to_string(), reason));
         }
         let settings = BrokerSettings {
-            node_id: NodeId(int("node.id") as i32),
+            node_id,
             listeners,
             advertised,
             peers,
+            liveness: LivenessSettings {
+                session_timeout: timeout("broker.session.timeout.ms"),
+                replica_lag_max: timeout("replica.lag.time.max.ms"),
+                is_replica_lag_set: given.contains_key("replica.lag.time.max.ms"),
+            },
             rack: text("broker.rack").filter(|r| !r.is_empty()).map(str::to_owned),
             selects_by_rack: text("replica.selector.class") == Some(BY_RACK),
             data_dir: text("log.dirs").unwrap_or_default().to_owned(),

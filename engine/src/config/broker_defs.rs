@@ -52,14 +52,21 @@ pub(super) const DEFS: &[Def] = &[
         "Creates a topic when a client asks for one that does not exist.",
     )
     .fixed(),
-    Def::new("auto.leader.rebalance.enable", Kind::Bool, Some("true"), "Gives leadership back to preferred replicas.")
-        .support(NO_REPLICATION).fixed(),
+    Def::new("auto.leader.rebalance.enable", Kind::Bool, Some("true"), "Gives leadership back to preferred replicas.").fixed(),
     Def::new("background.threads", Kind::Int(1, i32::MAX), Some("10"), "Threads for background work.")
         .support(OWN_THREADS),
     Def::new("broker.id", Kind::Int(-1, NODE_ID_MAX), Some("-1"), "The older name of node.id. -1 is none.")
         .fixed()
         .other_name_of("node.id"),
     Def::new("broker.rack", Kind::Text, None, "The rack this broker stands in: replicas of a partition lie in different ones as far as possible, and clients learn it.").fixed(),
+    Def::new(
+        "broker.session.timeout.ms",
+        Kind::Int(i32::MIN, i32::MAX),
+        Some("500"),
+        "How long a broker may be disconnected from the active controller before it is fenced. A silent connection is closed \
+         after 2 s. Values below 500 count as 500. Kafka's default is 9000.",
+    )
+    .fixed(),
     Def::new("compression.gzip.level", Kind::Int(-1, 9), Some("-1"), "Default of the topic setting of the same name."),
     Def::new("compression.lz4.level", Kind::Int(1, 17), Some("9"), "Default of the topic setting of the same name."),
     Def::new("compression.type", COMPRESSION_TYPES, Some("producer"), COMPRESSION_TYPE_DOC),
@@ -75,7 +82,8 @@ pub(super) const DEFS: &[Def] = &[
         "controller.listener.names",
         Kind::List(&[]),
         Some(""),
-        "Listeners that only controllers connect to. None is opened: the broker is its own controller.",
+        "Listeners that are not for clients. If the quorum settings name other nodes, the first one is the default of \
+         interbroker.listen. Otherwise none is opened.",
     )
     .fixed(),
     // Kafka's default is false: there controllers are processes of their own, which somebody counts. Here each broker can be one, and
@@ -86,6 +94,22 @@ pub(super) const DEFS: &[Def] = &[
         Some("true"),
         "Whether this broker may be given a vote on the cluster's metadata while it runs: where there are three brokers or more, \
          three vote, and another one takes the place of a voter that is gone for good.",
+    )
+    .fixed(),
+    Def::new(
+        "controller.quorum.bootstrap.servers",
+        Kind::List(&[]),
+        Some(""),
+        "Inter-broker addresses (HOST:PORT) of a cluster that a broker with an empty data directory joins. One running broker is \
+         enough. New brokers that all list each other's controller listeners, and their own, create a cluster together.",
+    )
+    .fixed(),
+    Def::new(
+        "controller.quorum.voters",
+        Kind::List(&[]),
+        Some(""),
+        "The initial voters of the metadata quorum, as ID@HOST:PORT. All must be running to create the cluster. A broker that is \
+         not listed joins them. These addresses replace the ones stored in the metadata.",
     )
     .fixed(),
     Def::new(
@@ -456,8 +480,14 @@ pub(super) const DEFS: &[Def] = &[
     ),
     Def::new("replica.fetch.max.bytes", Kind::Int(0, i32::MAX), Some("1048576"), "Bytes of a partition that replication reads at a time.")
         .support(NO_REPLICATION).fixed(),
-    Def::new("replica.lag.time.max.ms", Kind::Long(0, i64::MAX), Some("30000"), "How long a replica may lag before it leaves the in-sync set.")
-        .support(NO_REPLICATION).fixed(),
+    Def::new(
+        "replica.lag.time.max.ms",
+        LONG,
+        Some("5000"),
+        "How long a follower may lag before it leaves the ISR. When set, a disk is not reported as slow before a flush takes this \
+         long. Values below 500 count as 500. Kafka's default is 30000.",
+    )
+    .fixed(),
     Def::new(
         "replica.selector.class",
         Kind::Text,

@@ -1,11 +1,8 @@
 //! What a broker's ports give away beyond its machine. Each start says it, and so does `ringlog doctor`.
 
-use core::net::IpAddr;
-
 use auth::tls::ClientAuth;
 
 use super::broker::BrokerSettings;
-use super::listener::Listener;
 use super::peers;
 use super::security::TlsSettings;
 
@@ -27,7 +24,8 @@ pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
     let is_mutual =
         |tls: &Option<TlsSettings>| tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
     let mut found = Vec::new();
-    for (listener, own) in settings.listeners.iter().zip(&security.listeners).filter(|(at, _)| !is_local(at))
+    for (listener, own) in
+        settings.listeners.iter().zip(&security.listeners).filter(|(at, _)| !at.is_loopback())
     {
         let (lacks, advice) =
             match (own.protocol.has_logins() || is_mutual(&own.tls), own.protocol.is_encrypted()) {
@@ -44,12 +42,10 @@ pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
             };
         found.push(Exposure { port: listener.to_string(), lacks, advice });
     }
-    let between = settings
-        .peers
-        .as_ref()
-        .filter(|peers| !peers.listen.ip().is_loopback() && security.interbroker.is_none());
+    let between =
+        settings.peers.as_ref().filter(|peers| !peers.listen.is_loopback() && security.interbroker.is_none());
     found.extend(between.map(|peers| Exposure {
-        port: format!("interbroker.listen={}", peers.listen),
+        port: format!("interbroker.listen={}", peers.listen.address()),
         lacks: "encryption",
         advice: "records can be read and changed on their way between brokers: see `ringlog cluster certs`",
     }));
@@ -60,8 +56,4 @@ pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
         advice: "whoever reaches it sees all topics and groups, and can accept a clock that jumped: set admin.ssl.truststore.location",
     }));
     found
-}
-
-fn is_local(listener: &Listener) -> bool {
-    listener.host == "localhost" || listener.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

@@ -8,15 +8,6 @@ const ADDED_AT_ONCE: Support =
     Support::NoEffect("a partition is added as soon as the transaction before is over");
 const ASSIGNED_AT_ONCE: Support = Support::NoEffect("a group is assigned anew at once");
 const CHECKPOINTS: Support = Support::NoEffect("the journals say what is flushed");
-const FOUNDS: Support = Support::NoEffect(
-    "only where interbroker.listen is not set. Else it names the brokers that found the cluster as ID@HOST:PORT: all must be \
-     there once, and they vote on its metadata at first. Later the metadata themselves say who does. A broker that it does not \
-     name joins them",
-);
-const JOINS: Support = Support::NoEffect(
-    "only where interbroker.listen is not set. Else a broker with an empty data directory joins the cluster of the brokers \
-     whose interbroker.listen is at these addresses (HOST:PORT): one is enough, and any that runs will do",
-);
 const GROUPS: Support = Support::NoEffect("each core keeps what it coordinates in its own memory");
 const METRICS: Support = Support::NoEffect("metrics are read from admin.listen");
 const ONE_DIRECTORY: Support = Support::NoEffect("there is one data directory");
@@ -59,10 +50,8 @@ pub(super) const DEFS: &[Def] = &[
     kept("alter.log.dirs.replication.quota.window.num", int(1), Some("11"), QUOTAS),
     kept("alter.log.dirs.replication.quota.window.size.seconds", int(1), Some("1"), QUOTAS),
     kept("broker.heartbeat.interval.ms", int(i32::MIN), Some("2000"), ONE_NODE),
-    kept("broker.session.timeout.ms", int(i32::MIN), Some("9000"), ONE_NODE),
     kept("controlled.shutdown.enable", Kind::Bool, Some("true"), REPLICATION),
     kept("controller.quorum.append.linger.ms", int(0), Some("25"), ONE_NODE),
-    kept("controller.quorum.bootstrap.servers", Kind::List(&[]), Some(""), JOINS),
     kept("controller.quorum.election.backoff.max.ms", int(0), Some("1000"), ONE_NODE),
     kept("controller.quorum.election.timeout.ms", int(0), Some("1000"), ONE_NODE),
     kept("controller.quorum.fetch.max.bytes", int(1), Some("1048576"), ONE_NODE),
@@ -70,7 +59,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("controller.quorum.fetch.timeout.ms", int(0), Some("2000"), ONE_NODE),
     kept("controller.quorum.request.timeout.ms", int(0), Some("2000"), ONE_NODE),
     kept("controller.quorum.retry.backoff.ms", int(0), Some("20"), ONE_NODE),
-    kept("controller.quorum.voters", Kind::List(&[]), Some(""), FOUNDS),
     kept("controller.quota.window.num", int(1), Some("11"), QUOTAS),
     kept("controller.quota.window.size.seconds", int(1), Some("1"), QUOTAS),
     kept("controller.socket.timeout.ms", int(i32::MIN), Some("30000"), ONE_NODE),

@@ -41,6 +41,12 @@ impl Listener {
         self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
+    /// Whether only this machine can connect to it.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    }
+
     pub(super) fn parse(text: &str) -> Result<Listener, String> {
         let (name, address) = text.split_once("://").unwrap_or(("PLAINTEXT", text));
         let name_ok =
@@ -103,6 +109,13 @@ fn parse_list(setting: &str, value: &str) -> Result<Vec<Listener>, ConfigError> 
 fn without(controllers: &str, mut listeners: Vec<Listener>) -> Vec<Listener> {
     listeners.retain(|l| list_items(controllers).all(|name| !l.name.eq_ignore_ascii_case(name)));
     listeners
+}
+
+/// The listener in `value` that has the first name in `controllers`, which is the one that Kafka's quorum uses.
+pub(super) fn find_controller(value: &str, controllers: &str) -> Option<Listener> {
+    let name = list_items(controllers).next()?;
+    let mut listeners = list_items(value).filter_map(|item| Listener::parse(item).ok());
+    listeners.find(|listener| listener.name.eq_ignore_ascii_case(name))
 }
 
 /// The addresses to bind.

@@ -28,6 +28,7 @@ mod inherit;
 mod interbroker_security;
 mod kept_defs;
 mod listener;
+mod liveness;
 pub mod own_group;
 mod peers;
 mod promised_defs;
@@ -53,6 +54,7 @@ pub use given::{Layer, Origin};
 pub use group::GroupOverrides;
 pub use group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 pub use listener::Listener;
+pub use liveness::LivenessSettings;
 pub use peers::{PeerSettings, address};
 pub use security::{
     DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,

@@ -2,8 +2,11 @@
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use auth::tls::ClientAuth;
+
 use super::def::{ConfigError, list_items};
 use super::listener::Listener;
+use super::security::SecuritySettings;
 use crate::base::NodeId;
 use crate::io::Address;
 
@@ -18,12 +21,87 @@ const VOTERS_MAX: usize = 16;
 /// Where a broker talks to others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerSettings {
-    /// `interbroker.listen`.
-    pub listen: SocketAddr,
+    /// `interbroker.listen`, or else the controller listener.
+    pub listen: Listener,
+    /// The address of the controller listener for other brokers, if that listener is used and the settings give one.
+    pub advertised: Option<Address>,
     /// `controller.quorum.voters`: brokers by id, and where each takes connections of others.
     pub voters: Vec<(NodeId, Address)>,
     /// `controller.quorum.bootstrap.servers`: where some brokers of the cluster take connections of others.
     pub bootstrap: Vec<Address>,
+    /// There is no voter list, and the bootstrap servers included this broker's controller listener, as in the files of a
+    /// dynamic KRaft quorum (KIP-853). The listed brokers are then the initial voters. `bootstrap` holds only the others.
+    pub is_bootstrap_voter: bool,
+}
+
+/// The settings from which [`PeerSettings`] are derived.
+pub(super) struct PeerSources<'a> {
+    pub(super) node_id: NodeId,
+    pub(super) listen: &'a str,
+    pub(super) voters: &'a str,
+    pub(super) bootstrap: &'a str,
+    pub(super) has_secret: bool,
+    pub(super) is_read_only: bool,
+    pub(super) controller: Option<Listener>,
+    pub(super) advertised_controller: Option<Listener>,
+    /// The advertised client listeners.
+    pub(super) advertised: &'a [Listener],
+    pub(super) security: &'a SecuritySettings,
+}
+
+impl PeerSources<'_> {
+    /// Whether a bootstrap server is this broker's controller listener. Host names are compared, not resolved.
+    fn is_own_controller(&self, server: &str) -> bool {
+        let Ok(server) = Listener::parse(server) else { return false };
+        let is_local = |at: &Listener| {
+            at.is_wildcard() || ["", "localhost", "127.0.0.1", "::1"].contains(&at.host.as_str())
+        };
+        let has_host = |at: &Listener| at.host.eq_ignore_ascii_case(&server.host);
+        let mut own =
+            self.controller.iter().chain(&self.advertised_controller).filter(|own| own.port == server.port);
+        own.any(|own| {
+            has_host(own) || is_local(own) && (is_local(&server) || self.advertised.iter().any(has_host))
+        })
+    }
+
+    /// The name and value of a setting that names another node.
+    fn naming_others(&self) -> Option<(&'static str, &str)> {
+        let is_own =
+            |voter: &str| voter.split_once('@').is_some_and(|(id, _)| id.parse() == Ok(self.node_id.0));
+        if !list_items(self.voters).all(is_own) {
+            return Some((VOTERS, self.voters));
+        }
+        let is_own = |server: &str| {
+            self.is_own_controller(server)
+                || self.voters.split_once('@').is_some_and(|(_, own)| own == server)
+        };
+        (!list_items(self.bootstrap).all(is_own)).then_some((BOOTSTRAP, self.bootstrap))
+    }
+
+    /// A broker that joins the cluster bypasses every login and ACL, so its port must be protected at least as well.
+    fn check_authentication(&self, listen: &Listener) -> Result<(), ConfigError> {
+        let restricts_clients = self.security.authorizes
+            || self.security.listeners.iter().any(|listener| {
+                listener.protocol.has_logins()
+                    || listener.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+            });
+        if self.has_secret
+            || self.security.interbroker.is_some()
+            || listen.is_loopback() && !restricts_clients
+        {
+            return Ok(());
+        }
+        let when =
+            if listen.is_loopback() { "when logins or ACLs are configured" } else { "beyond loopback" };
+        let reason = format!(
+            "brokers must authenticate each other {when}: set {SECRET} to the same long random text on all of them, or give them \
+             certificates (`ringlog cluster certs`)"
+        );
+        Err(match self.listen {
+            "" => ConfigError::new("listeners", &listen.to_string(), reason),
+            value => ConfigError::new(LISTEN, value, reason),
+        })
+    }
 }
 
 /// Where something of our own is listened to: `ADDRESS:PORT`, or `PORT` or `localhost:PORT`, which are this machine's
@@ -41,21 +119,44 @@ fn parse_address(text: &str) -> Option<Address> {
     is_one.then_some(Address { host: at.host, port: at.port })
 }
 
-/// `None` where this broker talks to no other. `has_proof`: brokers know each other, by a secret or by certificates.
-pub(super) fn parse(
-    listen: &str,
-    has_proof: bool,
-    voters: &str,
-    servers: &str,
-) -> Result<Option<PeerSettings>, ConfigError> {
-    let Some(at) = address(listen) else { return Ok(None) };
-    if !at.ip().is_loopback() && !has_proof {
-        let reason = format!(
-            "beyond this machine brokers must know each other: give them certificates (`ringlog cluster certs`), or set {SECRET} \
-             to the same long random text on all of them"
-        );
-        return Err(ConfigError::new(LISTEN, listen, reason));
-    }
+fn parse_listen(value: &str) -> Result<Listener, ConfigError> {
+    let complete = address(value).map_or_else(|| value.to_owned(), |at| at.to_string());
+    Listener::parse(&format!("INTERBROKER://{complete}")).map_err(|_| {
+        ConfigError::new(LISTEN, value, "write HOST:PORT, :PORT for all interfaces, or PORT for loopback")
+    })
+}
+
+/// Returns `None` for a standalone broker. A setting that names other nodes is never ignored: each node would become a
+/// separate cluster.
+pub(super) fn parse(sources: &PeerSources<'_>) -> Result<Option<PeerSettings>, ConfigError> {
+    let uses_controller = sources.listen.is_empty();
+    let listen = if uses_controller {
+        // A read-only broker cannot diverge from its cluster.
+        let Some((name, value)) = sources.naming_others().filter(|_| !sources.is_read_only) else {
+            return Ok(None);
+        };
+        sources.controller.clone().ok_or_else(|| {
+            let reason = format!(
+                "it names other nodes, but this broker has no port for them: set {LISTEN}=HOST:PORT and list the inter-broker \
+                 addresses of Ringlog brokers (there are no dedicated controllers), or remove the setting to run standalone"
+            );
+            ConfigError::new(name, value, reason)
+        })?
+    } else {
+        parse_listen(sources.listen)?
+    };
+    sources.check_authentication(&listen)?;
+    let voters = parse_voters(sources.voters)?;
+    let (own, bootstrap): (Vec<Address>, Vec<Address>) = parse_bootstrap(sources.bootstrap)?
+        .into_iter()
+        .partition(|server| sources.is_own_controller(&server.to_string()));
+    let is_bootstrap_voter = voters.is_empty() && !own.is_empty();
+    let advertised = sources.advertised_controller.as_ref().and_then(|at| parse_address(&at.address()));
+    let advertised = own.into_iter().next().or(advertised).filter(|_| uses_controller);
+    Ok(Some(PeerSettings { listen, advertised, voters, bootstrap, is_bootstrap_voter }))
+}
+
+fn parse_voters(voters: &str) -> Result<Vec<(NodeId, Address)>, ConfigError> {
     let refuse = |reason: String| ConfigError::new(VOTERS, voters, reason);
     let mut parsed: Vec<(NodeId, Address)> = Vec::new();
     for item in list_items(voters) {
@@ -72,11 +173,15 @@ pub(super) fn parse(
     if parsed.len() > VOTERS_MAX {
         return Err(refuse(format!("it must name at most {VOTERS_MAX} brokers")));
     }
+    Ok(parsed)
+}
+
+fn parse_bootstrap(servers: &str) -> Result<Vec<Address>, ConfigError> {
     let refuse = |reason: String| ConfigError::new(BOOTSTRAP, servers, reason);
     let one = |item| parse_address(item).ok_or_else(|| refuse(format!("{item:?} is not HOST:PORT")));
     let bootstrap: Vec<Address> = list_items(servers).map(one).collect::<Result<_, _>>()?;
     if bootstrap.len() > VOTERS_MAX {
         return Err(refuse(format!("it must name at most {VOTERS_MAX} brokers")));
     }
-    Ok(Some(PeerSettings { listen: at, voters: parsed, bootstrap }))
+    Ok(bootstrap)
 }

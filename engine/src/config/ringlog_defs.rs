@@ -42,14 +42,12 @@ pub(super) const DEFS: &[Def] = &[
         peers::LISTEN,
         Kind::Text,
         Some(""),
-        "Where this broker takes connections of other brokers of its cluster: a port of this machine alone (9094), or \
-         ADDRESS:PORT, which needs interbroker.ssl.keystore.location or interbroker.secret beyond this machine. The brokers that controller.quorum.voters \
-         names found a cluster once all of them were there: they share its metadata, replicate partitions, and lead in \
-         place of one that fails. Others join them (controller.quorum.bootstrap.servers). Empty: this broker is a cluster of \
-         its own.",
+        "Where this broker accepts connections from other brokers: PORT (loopback), HOST:PORT, or :PORT (all interfaces). It needs \
+         interbroker.secret or interbroker.ssl.keystore.location beyond loopback, and whenever clients are authenticated or \
+         authorized. If empty, the controller listener is used when the quorum settings name other nodes; otherwise the broker is \
+         standalone.",
     )
-    .fixed()
-    .refuse(refuse_no_address),
+    .fixed(),
     Def::new(
         peers::SECRET,
         Kind::Password,

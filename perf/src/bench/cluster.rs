@@ -75,10 +75,13 @@ pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
     let places = places.context("find free ports for brokers to talk to each other")?;
     let voters: Vec<String> = (1..).zip(&places).map(|(id, at)| format!("{id}@{at}")).collect();
     let voters = voters.join(",");
+    // Brokers with logins or ACLs need it on loopback too.
+    let secret = format!("interbroker.secret={}", uuid::Uuid::new_v4());
     let of = |(id, at): (usize, &String)| {
         OURS.into_iter()
             .zip([&id.to_string(), at, &voters])
             .map(|(name, value)| format!("{name}={value}"))
+            .chain([secret.clone()])
             .collect()
     };
     Ok((1..).zip(&places).map(of).collect())

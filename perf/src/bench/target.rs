@@ -111,7 +111,7 @@ impl Target {
                 None if args.unpinned => "auto".to_string(),
                 None => cpu.to_string(),
             };
-            let sets = [&args.set[..], &more[..]].concat();
+            let sets = [&more[..], &args.set[..]].concat();
             let log = folder::claim(out, &format!("broker{number}.log")).map_err(Usage::because)?;
             starting.push(Broker::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
             places.push(data);

@@ -15,6 +15,7 @@ mod file;
 mod jaas_file;
 mod listen_flag;
 mod providers;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -142,6 +143,7 @@ impl Config {
             Some(cause) if error.name == jaas_file::SETTING => Refused(format!("{cause}; {error}")),
             _ => Refused(error.to_string()),
         })?;
+        zookeeper::check(&broker, &unknown, &sources.env).map_err(|reason| Refused(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
         let mut config = Config::resolve(broker, &unknown)?;
         let warnings = [downgrade, jaas.read_error, config.warning.take()];
@@ -256,7 +258,7 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
     if !unknown.is_empty() {
         parts.push(format!("unknown settings, left alone: {}", unknown.join(", ")));
     }
-    let brokers = broker.peers.as_ref().map_or(1, |peers| peers.voters.len().max(1));
+    let brokers = broker.peers.as_ref().map_or(1, |peers| peers.voters.len().max(peers.bootstrap.len() + 1));
     if usize::from(broker.default_replication_factor.unsigned_abs()) > brokers {
         let there = match brokers {
             1 => "there is one broker".to_owned(),
@@ -402,7 +404,6 @@ mod tests {
         let warned = |set: &[&str]| load("", set, &[], &[]).unwrap().warning.unwrap_or_default();
         let (three, voters) = ("default.replication.factor=3", "controller.quorum.voters=1@a:1,2@b:1,3@c:1");
         assert!(warned(&[three]).contains("is 3, but there is one broker"));
-        assert!(warned(&[three, voters]).contains("there is one broker"), "it talks to no other");
         assert_eq!(warned(&[three, voters, "interbroker.listen=9094"]), "");
         let four = warned(&["default.replication.factor=4", voters, "interbroker.listen=9094"]);
         assert!(four.contains("is 4, but there are 3 brokers"), "{four}");

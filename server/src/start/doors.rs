@@ -39,7 +39,7 @@ pub(super) fn open(config: &Config, cores: u16) -> Result<Doors, StartError> {
     let mut direct = None;
     let mut per_core: Vec<CoreDoors> = (0..cores).map(|_| CoreDoors::default()).collect();
     for (i, listener) in config.broker.listeners.iter().enumerate() {
-        let addr = address(listener)?;
+        let addr = address("listeners", listener)?;
         let refused = |e| StartError::port("listeners", addr, &e);
         if listener.name == config.core_direct {
             let mut ports = Vec::new();
@@ -77,8 +77,9 @@ pub(super) fn open(config: &Config, cores: u16) -> Result<Doors, StartError> {
         }
     };
     let listen = |peers: &PeerSettings| {
-        let (at, doors) = bind(peers.listen, usize::from(cores))
-            .map_err(|e| StartError::port("interbroker.listen", peers.listen, &e))?;
+        let addr = address("interbroker.listen", &peers.listen)?;
+        let (at, doors) =
+            bind(addr, usize::from(cores)).map_err(|e| StartError::port("interbroker.listen", addr, &e))?;
         per_core.iter_mut().zip(doors).for_each(|(core, door)| core.peers = Some(door));
         Ok::<_, StartError>(at)
     };
@@ -111,14 +112,14 @@ fn host_name() -> String {
     "localhost".to_owned()
 }
 
-fn address(listener: &Listener) -> Result<SocketAddr, StartError> {
+fn address(setting: &str, listener: &Listener) -> Result<SocketAddr, StartError> {
     if listener.host.is_empty() {
         return Ok(SocketAddr::new(every_interface(), listener.port));
     }
     let addr = (listener.host.as_str(), listener.port).to_socket_addrs().ok().and_then(|mut a| a.next());
     addr.ok_or_else(|| {
         StartError::precondition(format!(
-            "listeners: the host {:?} has no address; check its spelling",
+            "{setting}: the host {:?} has no address; check its spelling",
             listener.host
         ))
     })

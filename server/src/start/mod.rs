@@ -260,26 +260,32 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
 }
 
 /// What the cores need to talk to other brokers, if they do. Those are told the address that `controller.quorum.voters` has for this
-/// one; else the one that it is `bound` to, or where that is every interface, the `host` that clients are told.
+/// one; else its advertised controller listener; else the one that it is `bound` to,
+/// or where that is every interface, the `host` that clients are told.
 fn peer_setup(settings: &BrokerSettings, bound: SocketAddr, host: &str) -> Option<PeerSetup> {
     let peers = settings.peers.as_ref()?;
     let secret = settings.given("interbroker.secret").map(|given| given.value).unwrap_or_default();
     let others = peers.voters.iter().filter(|(node, _)| *node != settings.node_id);
     let named = peers.voters.iter().find(|(node, _)| *node == settings.node_id);
-    let host = if bound.ip().is_unspecified() { host.to_owned() } else { bound.ip().to_string() };
+    let host = if bound.ip().is_unspecified() { host.to_owned() } else { peers.listen.host.clone() };
     // All brokers may have the same list.
     let is_own = |at: &Address| {
         at.port == bound.port()
             && [host.as_str(), "localhost", "127.0.0.1", "::1"].contains(&at.host.as_str())
     };
-    let bootstrap = peers.bootstrap.iter().filter(|at| !is_own(at)).cloned().collect();
+    let mut bootstrap: Vec<Address> = peers.bootstrap.iter().filter(|at| !is_own(at)).cloned().collect();
+    let configured = named.map(|(_, address)| address).or(peers.advertised.as_ref());
+    let address = configured.cloned().unwrap_or(Address { host, port: bound.port() });
+    if peers.is_bootstrap_voter {
+        bootstrap.push(address.clone());
+    }
     Some(PeerSetup {
         secret: Secret::new(&secret),
         incarnation: Uuid::new_v4(),
         brokers: others.cloned().collect(),
         names_itself: named.is_some(),
         bootstrap,
-        address: named.map_or(Address { host, port: bound.port() }, |(_, address)| address.clone()),
+        address,
     })
 }
 

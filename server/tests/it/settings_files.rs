@@ -60,7 +60,7 @@ fn a_file_of_the_days_of_zookeeper_is_taken_and_one_line_says_what_has_no_effect
     let config = kafkas(
         "broker.id=3\nlog.dir=/var/lib/kafka\nzookeeper.connect=zk:2181/kafka\nzookeeper.connection.timeout.ms=18000\n\
          num.io.threads=32\nadvertised.listeners=PLAINTEXT://broker.example:9092\nconfluent.license.topic=x\n\
-         default.replication.factor=3\ninter.broker.protocol.version=3.4\n",
+         default.replication.factor=3\ninter.broker.protocol.version=3.4\ncontroller.quorum.voters=3@localhost:9093\n",
     );
     assert_eq!((config.broker.node_id.0, config.broker.data_dir.as_str()), (3, "/var/lib/kafka"));
     assert_eq!(config.broker.listeners[0].to_string(), "PLAINTEXT://:9092", "Kafka's default");
@@ -70,6 +70,16 @@ fn a_file_of_the_days_of_zookeeper_is_taken_and_one_line_says_what_has_no_effect
         ["num.io.threads", "zookeeper.connect,", "confluent.license.topic", "default.replication.factor is 3"]
     {
         assert!(warning.contains(name), "{name} in {warning}");
+    }
+}
+
+#[test]
+fn a_broker_of_a_zookeeper_cluster_does_not_start_alone() {
+    let single = "zookeeper.connect=zk:2181\nbroker.id=1\noffsets.topic.replication.factor=1\n";
+    assert!(kafkas(single).warning.unwrap().contains("zookeeper.connect"));
+    for clustered in ["broker.id=2", "offsets.topic.replication.factor=3", "default.replication.factor=2"] {
+        let error = load("server.properties", format!("{single}{clustered}")).unwrap_err();
+        assert!(error.contains("zookeeper.connect") && error.contains("controller.quorum.voters"), "{error}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Settings: their tables, where they come from, and how they are altered.
 
+mod cluster;
 mod security;
 
 use std::collections::BTreeMap;
@@ -568,12 +569,10 @@ fn listeners_of_controllers_are_left_out_and_one_without_a_host_is_every_interfa
 #[test]
 fn a_broker_talks_to_others_only_where_it_is_told_to_and_to_strangers_never() {
     const VOTERS: (&str, &str) = ("controller.quorum.voters", "1@one:9094, 2@[::1]:9095");
-    let alone = broker(&[VOTERS]).unwrap();
-    assert_eq!((alone.peers.clone(), alone.without_effect()), (None, vec!["controller.quorum.voters"]));
     let joined = broker(&[VOTERS, ("interbroker.listen", "9094")]).unwrap();
     assert_eq!(joined.without_effect(), Vec::<&str>::new());
     let peers = joined.peers.unwrap();
-    assert_eq!(peers.listen.to_string(), "127.0.0.1:9094");
+    assert_eq!(peers.listen.address(), "127.0.0.1:9094");
     let told: Vec<String> = peers.voters.iter().map(|(node, at)| format!("{}@{at}", node.0)).collect();
     assert_eq!(told, ["1@one:9094", "2@[::1]:9095"]);
     const SERVERS: (&str, &str) = ("controller.quorum.bootstrap.servers", "one:9094");
@@ -584,7 +583,7 @@ fn a_broker_talks_to_others_only_where_it_is_told_to_and_to_strangers_never() {
     for (values, said) in [
         (&[("interbroker.listen", "0.0.0.0:9094")][..], "interbroker.secret"),
         (&[("interbroker.secret", "short")], "at least 16"),
-        (&[("interbroker.listen", "one:9094")], "ADDRESS:PORT"),
+        (&[("interbroker.listen", "one")], "HOST:PORT"),
         (&[("interbroker.listen", "9094"), ("controller.quorum.voters", "one:9094")], "ID@HOST:PORT"),
         (&[("interbroker.listen", "9094"), ("controller.quorum.voters", "1@a:1,1@b:1")], "listed twice"),
         (&[("interbroker.listen", "9094"), ("controller.quorum.bootstrap.servers", "one")], "HOST:PORT"),

@@ -1,0 +1,78 @@
+//! Settings that name other nodes, and the precedence of settings.
+
+use super::{broker, map};
+use crate::config::{BrokerSettings, Layer, Origin, PeerSettings};
+
+const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const SECRET: (&str, &str) = ("interbroker.secret", "0123456789abcdef");
+
+/// Node 1 of a combined-mode KRaft cluster, on host `one`.
+fn kraft(more: &[(&str, &str)]) -> Result<Option<PeerSettings>, String> {
+    let file = [
+        ("node.id", "1"),
+        ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("advertised.listeners", "PLAINTEXT://one:9092"),
+        ("controller.listener.names", "CONTROLLER"),
+    ];
+    broker(&[&file, more].concat()).map(|settings| settings.peers).map_err(|error| error.to_string())
+}
+
+#[test]
+fn the_controller_listener_connects_brokers_that_name_each_other() {
+    for quorum in [(VOTERS, "1@one:9093,2@two:9093"), (BOOTSTRAP, "one:9093,two:9093")] {
+        assert!(kraft(&[quorum]).unwrap_err().contains("interbroker.secret"));
+        let peers = kraft(&[quorum, SECRET]).unwrap().unwrap();
+        assert_eq!((&*peers.listen.address(), peers.is_bootstrap_voter), (":9093", quorum.0 == BOOTSTRAP));
+        let peers = kraft(&[quorum, SECRET, ("interbroker.listen", "one:9094")]).unwrap().unwrap();
+        assert_eq!(peers.listen.address(), "one:9094");
+    }
+    assert!(!kraft(&[(BOOTSTRAP, "two:9093"), SECRET]).unwrap().unwrap().is_bootstrap_voter);
+}
+
+#[test]
+fn a_quorum_of_only_this_broker_is_standalone() {
+    for quorum in [(VOTERS, "1@any:9093"), (BOOTSTRAP, "localhost:9093"), (BOOTSTRAP, "one:9093")] {
+        assert_eq!(kraft(&[quorum]), Ok(None), "{quorum:?}");
+    }
+}
+
+#[test]
+fn naming_other_nodes_without_a_port_for_them_is_refused() {
+    for quorum in [(VOTERS, "100@controller:9093"), (BOOTSTRAP, "controller:9093")] {
+        let error = kraft(&[quorum, ("listeners", "PLAINTEXT://:9092")]).unwrap_err();
+        assert!(error.contains(quorum.0) && error.contains("set interbroker.listen"), "{error}");
+    }
+}
+
+#[test]
+fn logins_and_acls_need_authenticated_brokers_on_loopback_too() {
+    let listen = ("interbroker.listen", "9094");
+    let acls = [listen, ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")];
+    let logins = [
+        listen,
+        ("listeners", "SASL_PLAINTEXT://127.0.0.1:9092"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+    ];
+    for secured in [&acls[..], &logins] {
+        assert!(broker(secured).unwrap_err().reason.contains("interbroker.secret"));
+        broker(&[secured, &[SECRET]].concat()).unwrap();
+    }
+}
+
+#[test]
+fn dynamic_settings_keep_the_order_of_layers_with_one_origin() {
+    let listeners = "PLAINTEXT://one:9092,EXTERNAL://one:9094";
+    let file = map(&[
+        ("listeners", listeners),
+        ("advertised.listeners", listeners),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,EXTERNAL:PLAINTEXT"),
+        ("log.retention.ms", "1000"),
+    ]);
+    let layers = [map(&[("listeners", "PLAINTEXT://:9092")]), file]
+        .map(|values| Layer { origin: Origin::File, values });
+    let start = BrokerSettings::parse(&layers).unwrap();
+    let (settings, ignored) = start.with_stored(&map(&[]), &map(&[("log.retention.ms", "-1")]));
+    assert_eq!((settings.topic_defaults().retention_ms, ignored), (None, Vec::new()));
+    assert_eq!(settings.with_dynamic(&map(&[]), &map(&[])), Ok(start));
+}
