@@ -36,6 +36,12 @@ enum Sure {
     Always,
 }
 
+/// Brings decided records into the form in which they are written.
+pub(super) fn normalize(catalog: &Catalog, records: &mut [MetadataRecord]) {
+    let min_isr = |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
+    prune_elr(catalog.image(), records, min_isr);
+}
+
 impl<R: Runtime> Core<R> {
     /// Makes a change from any core: `decide` runs on core 0, on the newest image, and gives the
     /// records and what to answer. It runs again where others were first to change the cluster.
@@ -88,9 +94,7 @@ impl<R: Runtime> Core<R> {
         loop {
             let catalog = self.catalog();
             let (mut records, value) = decide(&catalog);
-            let min_isr =
-                |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
-            prune_elr(catalog.image(), &mut records, min_isr);
+            normalize(&catalog, &mut records);
             let level_of = |node| {
                 if node == self.node.id { Some(Protocols::OURS.last) } else { self.peers.protocol_of(node) }
             };

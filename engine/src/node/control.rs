@@ -40,6 +40,11 @@ pub enum ControlError {
     /// The quorum's leader was lost on the way.
     #[error("the change may have been made or not: the metadata quorum changed its leader meanwhile")]
     InDoubt,
+    /// The request's timeout expired first.
+    #[error(
+        "the metadata quorum did not commit the change in time, but may still do so: check that most voters are running"
+    )]
+    TimedOut,
     /// The broker that leads the quorum could not write it; its log says why.
     #[error("the change was not made: broker {} could not write it", .0.0)]
     Refused(NodeId),
@@ -109,6 +114,8 @@ pub struct Control<R: Runtime> {
     pub(super) producer_ids: Cell<(i64, i64)>,
     /// Changes of this broker are decided one after the other.
     pub(super) turns: Alone,
+    /// Client requests queue here before `turns`, and leave the queue when they time out.
+    pub(super) request_turns: Alone,
     /// The index up to which every core of this broker knows the metadata.
     pub(super) known: Cell<u64>,
     /// More is known, or something became of a change.
@@ -131,6 +138,8 @@ pub struct Control<R: Runtime> {
     pub(super) hearing: Hearing,
     /// When a broker last said that it can write nothing, and in which life.
     pub(super) ailing: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
+    /// When each broker last reported a full disk.
+    pub(super) full_disks: RefCell<BTreeMap<NodeId, Instant>>,
     /// A broker that was too late with a change, and goes before the next one of this broker.
     pub(super) owed: Cell<Option<NodeId>>,
     /// Since when more is committed than this broker can act on, for it cannot write that down.
@@ -158,6 +167,7 @@ impl<R: Runtime> Control<R> {
             free: Signal::new(),
             producer_ids: Cell::new((0, 0)),
             turns: Alone::default(),
+            request_turns: Alone::default(),
             news: Signal::new(),
             planned: RefCell::default(),
             asked: RefCell::default(),
@@ -168,6 +178,7 @@ impl<R: Runtime> Control<R> {
             election_gate: RefCell::default(),
             hearing: Hearing::default(),
             ailing: RefCell::default(),
+            full_disks: RefCell::default(),
             owed: Cell::new(None),
             behind: Cell::new(None),
             leaves: Cell::new(false),

@@ -13,7 +13,7 @@
 //! | `groups`, `transactions` | the two kinds of that |
 //! | `clients` | what all cores share to know clients |
 //! | `audit_topic` | brings the audit log to its topic |
-//! | `control`, `changes` | changes of the cluster: decided, made durable, told to every core, then answered |
+//! | `control`, `changes`, `requested_change` | changes of the cluster: decided, made durable, told to every core, then answered |
 //! | `core`, `process` | what one core has, and what all of them know |
 //! | `cluster` | several brokers are one: founding, the quorum at work, who is there |
 //! | `moves` | partitions that go to another core while the broker runs |
@@ -49,6 +49,7 @@ mod process;
 mod purgatory;
 mod reads;
 mod replicas;
+mod requested_change;
 mod requests;
 mod sessions;
 mod standing;

@@ -3,7 +3,7 @@
 //! | kind | frame | fields behind {u8 kind, u8 version} |
 //! |---|---|---|
 //! | 1 | Challenge | uuid nonce |
-//! | 2 | Hello | 32 bytes of proof · u8 first and u8 last version of the protocol · uuid cluster · i32 node · i64 broker epoch · uuid incarnation · u64 connection · u16 core · i32 wanted node · u16 wanted core · uuid nonce · uuid directory |
+//! | 2 | Hello | 32 bytes of proof · u8 first and u8 last version of the protocol · uuid cluster · i32 node · i64 broker epoch · uuid incarnation · u64 connection · u16 core · i32 wanted node · u16 wanted core · uuid nonce · uuid directory · optional u8: 1 if the wanted node is registered at the dialled address |
 //! | 3 | Welcome | 32 bytes of proof · u8 version of the protocol · i32 node · i64 broker epoch · u16 cores · u32 window · uuid cluster · uuid directory |
 //! | 4 | Refused | see `refusal` |
 //!
@@ -18,7 +18,7 @@ use super::Malformed;
 use super::secret::PROOF_BYTES;
 use crate::base::{CoreId, NodeId};
 
-/// Nobody who is not proven yet may send a longer frame, in bytes. Today's have 128 at most; the rest is for later
+/// Nobody who is not proven yet may send a longer frame, in bytes. Today's have 129 at most; the rest is for later
 /// versions.
 pub const GREETING_BYTES_MAX: usize = 512;
 
@@ -86,6 +86,8 @@ pub struct Guest {
     pub wanted_node: Option<NodeId>,
     /// The core that it wants to speak to.
     pub wanted_core: CoreId,
+    /// Whether the wanted broker is registered in the guest's cluster, at the address that was dialled.
+    pub wants_member: bool,
 }
 
 impl Guest {
@@ -190,11 +192,13 @@ pub(super) fn encode_hello(guest: &Guest, nonce: Uuid) -> Vec<u8> {
         nonce: nonce.into_bytes(),
         directory: guest.directory.into_bytes(),
     };
-    bytes.as_bytes().to_vec()
+    let mut bytes = bytes.as_bytes().to_vec();
+    bytes.extend(guest.wants_member.then_some(1u8));
+    bytes
 }
 
 pub(super) fn decode_hello(bytes: &[u8]) -> Result<Guest, Malformed> {
-    let (hello, _) = HelloBytes::read_from_prefix(bytes).map_err(|_| Malformed)?;
+    let (hello, rest) = HelloBytes::read_from_prefix(bytes).map_err(|_| Malformed)?;
     Ok(Guest {
         protocols: Protocols { first: hello.first, last: hello.last },
         cluster: cluster(hello.cluster),
@@ -206,6 +210,7 @@ pub(super) fn decode_hello(bytes: &[u8]) -> Result<Guest, Malformed> {
         core: CoreId(hello.core.get()),
         wanted_node: node(hello.wanted_node)?,
         wanted_core: CoreId(hello.wanted_core.get()),
+        wants_member: rest.first() == Some(&1),
     })
 }
 

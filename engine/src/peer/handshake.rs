@@ -85,8 +85,14 @@ impl Dialling {
             core,
             wanted_node: whom.node,
             wanted_core: whom.core,
+            wants_member: false,
         };
         Dialling { secret, guest, nonce, proof: [0; PROOF_BYTES] }
+    }
+
+    /// States that the wanted broker is registered in this broker's cluster, at the address being dialled.
+    pub fn expect_member(&mut self) {
+        self.guest.wants_member = true;
     }
 
     /// The answer to the first frame that comes.
@@ -134,16 +140,10 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// The same, but that another broker with this id is there.
+    /// Refuses a guest that passed the handshake.
     #[must_use]
-    pub fn unless_taken(self, is_taken: impl FnOnce(&Guest) -> bool) -> Answer {
-        match self {
-            Answer::Welcome(guest, _) if is_taken(&guest) => {
-                let why = Refusal::Taken(guest.node);
-                Answer::Refuse(guest, why, why.encode())
-            }
-            answer => answer,
-        }
+    pub fn refuse(guest: Guest, why: Refusal) -> Answer {
+        Answer::Refuse(guest, why, why.encode())
     }
 }
 
@@ -173,7 +173,7 @@ impl Answering {
             return Answer::Stranger(Stranger::of_frame(frame));
         };
         let Ok(guest) = decode_hello(hello) else { return Answer::Stranger(Stranger::Unknown) };
-        let refuse = |why: Refusal| Answer::Refuse(guest, why, why.encode());
+        let refuse = |why: Refusal| Answer::refuse(guest, why);
         let Some(protocol) = Protocols::OURS.common(guest.protocols) else {
             return refuse(Refusal::Protocol(Protocols::OURS));
         };

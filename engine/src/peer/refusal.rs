@@ -9,6 +9,8 @@
 //! | 5 | not the node that was wanted | i32 node that it is |
 //! | 6 | no such core | u16 cores |
 //! | 7 | another broker has the id | i32 node |
+//! | 8 | a process with the same id and directory id is connected | i32 node |
+//! | 9 | the broker has no cluster yet | |
 //!
 //! A reason that is not in this table is one of a later version.
 
@@ -37,6 +39,10 @@ pub enum Refusal {
     Core(u16),
     /// A broker of the cluster that is there has this id, on another data directory.
     Taken(NodeId),
+    /// Another process with this id and the same directory id is connected, so one of the two runs on a copy.
+    Duplicate(NodeId),
+    /// The accepting broker has an empty data directory and has not yet created or joined a cluster.
+    Starting,
     /// A reason that this version does not know, by its number.
     Later(u8),
 }
@@ -76,6 +82,13 @@ impl fmt::Display for Refusal {
                  `ringlog cluster recover`",
                 node.0
             ),
+            Refusal::Duplicate(node) => write!(
+                f,
+                "another process with node.id={} and the same directory id is still connected: if the data directory was copied, \
+                 stop the copy, or give it an empty directory and its own node.id",
+                node.0
+            ),
+            Refusal::Starting => f.write_str("the dialled broker is starting and has no cluster yet"),
             Refusal::Later(why) => write!(f, "for reason {why}, which only a newer version knows"),
         }
     }
@@ -107,6 +120,11 @@ impl Refusal {
                 out.push(7);
                 out.extend(node.0.to_be_bytes());
             }
+            Refusal::Duplicate(node) => {
+                out.push(8);
+                out.extend(node.0.to_be_bytes());
+            }
+            Refusal::Starting => out.push(9),
             Refusal::Later(why) => out.push(why),
         }
         out
@@ -126,6 +144,8 @@ impl Refusal {
             5 => Refusal::OtherNode(node()?),
             6 => Refusal::Core(u16::from_be_bytes(*fields.first_chunk().ok_or(Malformed)?)),
             7 => Refusal::Taken(node()?),
+            8 => Refusal::Duplicate(node()?),
+            9 => Refusal::Starting,
             later => Refusal::Later(later),
         })
     }

@@ -71,6 +71,11 @@ impl Net {
         self.state().block(from, to, blocked);
     }
 
+    /// Drops all traffic to a machine's inter-broker port, as a firewall would. Connections that the machine opens still work.
+    pub fn close_port(&self, machine: usize, closed: bool) {
+        self.state().close_port(machine, closed);
+    }
+
     /// Nothing goes wrong from now on, and what stood still moves. Connections that broke in silence stay as they are.
     pub fn heal(&self) {
         self.state().heal();

@@ -57,6 +57,8 @@ pub(super) struct State {
     pub(super) faults: NetFaults,
     pub(super) broken: Broken,
     blocked: BTreeSet<(usize, usize)>,
+    /// Machines whose inter-broker port drops everything sent to it.
+    closed_ports: BTreeSet<usize>,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     last: u64,
     connections: BTreeMap<u64, Ways>,
@@ -72,6 +74,7 @@ impl State {
             faults: NetFaults::default(),
             broken: Broken::default(),
             blocked: BTreeSet::new(),
+            closed_ports: BTreeSet::new(),
             events: BinaryHeap::new(),
             last: 0,
             connections: BTreeMap::new(),
@@ -113,7 +116,7 @@ impl State {
         let now = self.now;
         let Some(ways) = self.connections.get_mut(&connection) else { return };
         let this = &mut ways[way];
-        if self.blocked.contains(&(this.from, this.to)) {
+        if self.blocked.contains(&(this.from, this.to)) || way == 0 && self.closed_ports.contains(&this.to) {
             return;
         }
         // The kernel of a machine that nobody listens on any more says so.
@@ -142,9 +145,18 @@ impl State {
         self.look_at_all();
     }
 
+    pub(super) fn close_port(&mut self, machine: usize, closed: bool) {
+        match closed {
+            true => self.closed_ports.insert(machine),
+            false => self.closed_ports.remove(&machine),
+        };
+        self.look_at_all();
+    }
+
     pub(super) fn heal(&mut self) {
         self.faults = NetFaults::default();
         self.blocked.clear();
+        self.closed_ports.clear();
         for way in self.connections.values_mut().flatten().filter(|way| way.stalled_until < FOR_EVER) {
             way.stalled_until = 0;
         }
@@ -178,7 +190,7 @@ impl State {
     fn connect(&mut self, number: u64) {
         let Some(&Dial { from, to, .. }) = self.dials.get(&number) else { return };
         if let Some(to) = to
-            && (self.is_blocked(from, to) || self.is_blocked(to, from))
+            && (self.is_blocked(from, to) || self.is_blocked(to, from) || self.closed_ports.contains(&to))
         {
             self.broken.unheard += 1;
             return self.at(self.now + DIAL_AGAIN, Event::Connect(number));

@@ -80,7 +80,7 @@ impl Cluster {
         self.directories[machine] = Some(Uuid::from_u64_pair(directory, machine as u64));
     }
 
-    fn peers_of(&self, machine: usize) -> PeerSetup {
+    pub(crate) fn peers_of(&self, machine: usize) -> PeerSetup {
         let founders = (0..self.founders).filter(|other| *other != machine);
         let founds = machine < self.founders;
         // Whoever runs will do.

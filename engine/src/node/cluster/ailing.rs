@@ -5,6 +5,7 @@
 //! |---|---|
 //! | it can write nothing | it is [fenced](super::presence), whatever that costs |
 //! | its disk is slow | whatever it leads and another one in sync can lead, that one leads; and nobody waits for it where two others are in sync, or as many as must be |
+//! | its disk is full | in-sync replicas with free space take over its partitions; it stays in each ISR until it lags, because it still replicates offset commits |
 //!
 //! Whoever is slow together with all others keeps what it has. One that is well again joins the in-sync replicas, and leads what it is
 //! the preferred leader of once it has been there for as long as one that was away.
@@ -21,6 +22,8 @@ use crate::controller::{give_up_records, relieve_records};
 use crate::io::Runtime;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::peer::Protocols;
+use crate::shard::SpaceLevel;
 
 /// How often a broker looks at its cores, and says that one cannot write.
 pub(super) const SAID_EVERY: Duration = Duration::from_millis(500);
@@ -47,6 +50,8 @@ const WELL_AFTER_MAX: Duration = Duration::from_mins(10);
 /// Whether a disk is slow: it takes little to be, and long to be well again, so that partitions do not wander to and fro.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
+    /// The flush time from which the disk is slow.
+    slow_after: Duration,
     is_slow: bool,
     /// When it was not well last.
     unwell: Instant,
@@ -55,14 +60,14 @@ struct Pace {
 }
 
 impl Pace {
-    fn new() -> Pace {
-        Pace { is_slow: false, unwell: Instant::default(), well_after: WELL_AFTER }
+    fn new(slow_after: Duration) -> Pace {
+        Pace { slow_after, is_slow: false, unwell: Instant::default(), well_after: WELL_AFTER }
     }
 
     /// The oldest frame on its way has been so for `flight`. Whether the disk is slow now.
     fn note(&mut self, now: Instant, flight: Duration) -> bool {
         let well = now.since(self.unwell);
-        if !self.is_slow && flight >= SLOW_AFTER {
+        if !self.is_slow && flight >= self.slow_after {
             let is_again = self.unwell > Instant::default() && well < self.well_after * 10;
             self.well_after = if is_again { (self.well_after * 2).min(WELL_AFTER_MAX) } else { WELL_AFTER };
             self.is_slow = true;
@@ -86,7 +91,11 @@ impl<R: Runtime> Core<R> {
                 let _ = self.peers.send(other, Word::Ails { is_slow }.encode());
             }
         };
-        let (mut pace, mut has_said) = (Pace::new(), false);
+        // A slow follower leaves the ISR at once, which must not undercut the lag that the operator allows.
+        let liveness = self.node.settings.liveness;
+        let slow_after =
+            if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
+        let (mut pace, mut has_said) = (Pace::new(slow_after), false);
         loop {
             self.runtime.sleep(SAID_EVERY).await;
             let is_behind = |since| self.monotonic().since(since) > BEHIND_MAX;
@@ -95,11 +104,17 @@ impl<R: Runtime> Core<R> {
                 // Nothing that it decides is decided on the newest metadata, and others have to fence it.
                 let _ = self.with_voter(|voter| voter.transfer()).await;
             }
+            let mut is_full = false;
             for core in (0..self.node.cores).map(CoreId) {
-                let look =
-                    |core: Rc<Self>| async move { (core.shard.is_offline(), core.shard.flight_time()) };
-                let (is_offline, longest) = self.call(core, look).await;
+                let look = |core: Rc<Self>| async move {
+                    (core.shard.is_offline(), core.shard.flight_time(), core.shard.space_level())
+                };
+                let (is_offline, longest, space) = self.call(core, look).await;
                 (ails, flight) = (ails || is_offline, flight.max(longest));
+                is_full |= space != SpaceLevel::Plenty;
+            }
+            if is_full {
+                self.report_full();
             }
             let was_slow = pace.is_slow;
             let is_slow = pace.note(self.monotonic(), flight);
@@ -186,25 +201,55 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Whether a broker has said so a moment ago.
-    pub(super) fn is_slow(&self, node: NodeId) -> bool {
-        self.replicas.is_slow(node, self.monotonic())
+    /// Reports this broker's full disk to every broker that may become the active controller.
+    fn report_full(self: &Rc<Self>) {
+        let others = self.peers.connected();
+        if !self.is_full(self.node.id) && others.iter().any(|other| !self.is_full(*other)) {
+            // The metadata log shares the disk.
+            self.leave_quorum_to_others();
+        }
+        self.note_full(self.node.id);
+        for other in others {
+            if self.peers.protocol_to((other, CoreId(0))) >= Protocols::REPLICA_RECOVERY {
+                // A lost report is repeated with the next check.
+                let _ = self.peers.send(other, Word::DiskFull.encode());
+            }
+        }
     }
 
-    /// Others lead what a broker with a slow disk leads, if they may. Done by the quorum's leader.
+    /// Records that a broker reported a full disk.
+    pub(super) fn note_full(&self, node: NodeId) {
+        self.control().full_disks.borrow_mut().insert(node, self.monotonic());
+    }
+
+    fn is_full(&self, node: NodeId) -> bool {
+        self.control()
+            .full_disks
+            .borrow()
+            .get(&node)
+            .is_some_and(|at| self.monotonic().since(*at) < OVER_AFTER)
+    }
+
+    /// Whether a broker recently reported a slow or full disk.
+    pub(super) fn is_degraded(&self, node: NodeId) -> bool {
+        self.replicas.is_slow(node, self.monotonic()) || self.is_full(node)
+    }
+
+    /// Moves leadership off a broker with a slow or full disk. Runs on the active controller.
     pub(super) async fn relieve(self: &Rc<Self>, node: NodeId, may_lead: impl Fn(NodeId) -> bool) {
         if relieve_records(self.catalog().image(), node, &may_lead).is_empty() {
             return;
         }
-        tracing::warn!(
-            broker = node.0,
-            "the disk of a broker is slow: others lead its partitions where they can"
-        );
+        let disk = if self.is_full(node) { "full" } else { "slow" };
+        tracing::warn!(broker = node.0, "moving leadership off a broker with a {disk} disk");
         let relieved = self
             .change_here(Cause::Slow(node), |catalog| (relieve_records(catalog.image(), node, &may_lead), ()))
             .await;
         if let Err(error) = relieved {
-            tracing::warn!(broker = node.0, "a broker with a slow disk leads on: {error}");
+            tracing::warn!(
+                broker = node.0,
+                "failed to move leadership off a broker with a {disk} disk: {error}"
+            );
         }
     }
 }
@@ -223,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_slow_at_once_and_well_only_when_it_was_for_a_while() {
-        let (mut pace, mut now) = (Pace::new(), Instant(1));
+        let (mut pace, mut now) = (Pace::new(SLOW_AFTER), Instant(1));
         assert!(!pass(&mut pace, &mut now, 60, 1_000), "long, and not too long");
         assert!(pass(&mut pace, &mut now, 1, 1_500));
         assert!(pass(&mut pace, &mut now, 60, 600), "it is not well yet");
@@ -233,7 +278,7 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_slow_again_and_again_has_to_be_well_for_longer_each_time() {
-        let (mut pace, mut now) = (Pace::new(), Instant(1));
+        let (mut pace, mut now) = (Pace::new(SLOW_AFTER), Instant(1));
         let mut times = Vec::new();
         for _ in 0..9 {
             assert!(pass(&mut pace, &mut now, 1, 2_000));

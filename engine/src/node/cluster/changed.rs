@@ -21,7 +21,7 @@ pub(in crate::node) enum Cause {
     Unwritable(NodeId),
     #[error("broker {} lost records", .0.0)]
     DataLoss(NodeId),
-    #[error("the disk of broker {} is slow", .0.0)]
+    #[error("the disk of broker {} is slow or full", .0.0)]
     Slow(NodeId),
     #[error("the replica on broker {} is corrupt", .0.0)]
     Corrupt(NodeId),

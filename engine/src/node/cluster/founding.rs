@@ -2,8 +2,8 @@
 //!
 //! | its data directory | its settings | the cluster |
 //! |---|---|---|
-//! | is empty | name no other broker | a new one, of this broker; others may join it |
-//! | is empty | `controller.quorum.voters` names it and others | a new one, once all of them were there; or theirs, if they have one |
+//! | is empty | name no other broker | that of a broker that dials it within [`DISCOVERY_WINDOW`]; otherwise a new one, which others may join |
+//! | is empty | list it and others as initial voters | a new one, once all of them were there; or theirs, if they have one |
 //! | is empty | name only others | that of the first one that answers |
 //! | has metadata | | the one that they are of, and the same part in it |
 //!
@@ -17,6 +17,7 @@
 
 use std::cell::Cell;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures_util::future::{Either, select, select_all};
 use uuid::Uuid;
@@ -32,7 +33,11 @@ use crate::node::peers::dial::{AGAIN_AFTER, GREETED_WITHIN};
 use crate::node::peers::greet::{Away, answer, greet};
 use crate::node::peers::post::PeerSetup;
 use crate::node::start::setup::Setup;
-use crate::peer::{Answering, Dialling, Guest, Host, Myself, Whom};
+use crate::peer::{Answering, Dialling, Guest, Host, Myself, Refusal, Whom};
+
+/// How long a broker with an empty directory listens before it creates a cluster alone. A running cluster dials a missing member
+/// at least every 3 s.
+const DISCOVERY_WINDOW: Duration = Duration::from_millis(3_200);
 
 /// The cluster that a broker belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,9 +59,9 @@ pub enum MembershipError {
     #[error("the metadata: {0}")]
     Disk(#[from] DiskError),
     #[error(
-        "the data directory holds a cluster of this broker alone, which cannot become part of another one: let the others join \
-         it (take controller.quorum.voters and controller.quorum.bootstrap.servers out here, and set the latter there), or \
-         begin with an empty directory"
+        "the data directory holds a cluster of this broker alone, and clusters are never merged: to keep its data, remove \
+         controller.quorum.voters and controller.quorum.bootstrap.servers here (empty brokers can then join its interbroker.listen); \
+         to join the other brokers, start with an empty directory"
     )]
     Alone,
 }
@@ -113,8 +118,8 @@ pub async fn find_cluster<R: Runtime, N: Network>(
     repair_metadata(runtime, disk, network, (setup, peers), myself(setup, peers)).await?;
     let own = own(setup);
     let named = || numbers(peers.brokers.iter().map(|(node, _)| *node).chain([own.node]));
-    let founds = peers.names_itself && !peers.brokers.is_empty();
-    let knows_others = !peers.brokers.is_empty() || !peers.bootstrap.is_empty();
+    let founds = !other_founders(peers).is_empty();
+    let knows_others = !peers.brokers.is_empty() || peers.other_bootstrap_servers().next().is_some();
     let joins = knows_others && !peers.names_itself;
     let (cluster, voters) = match belongs(disk).await? {
         Belongs::Alone if founds || joins => return Err(MembershipError::Alone),
@@ -122,7 +127,7 @@ pub async fn find_cluster<R: Runtime, N: Network>(
         Belongs::Observes => (Uuid::nil(), Vec::new()),
         Belongs::To(voters) => {
             let there = numbers(voters.iter().map(|voter| voter.node));
-            if founds && there != named() {
+            if founds && peers.names_itself && there != named() {
                 let named = named();
                 tracing::info!(
                     voters = ?there,
@@ -143,7 +148,13 @@ pub async fn find_cluster<R: Runtime, N: Network>(
             bind(disk, &[]).await?;
             (cluster, Vec::new())
         }
-        Belongs::Alone | Belongs::Nowhere => {
+        Belongs::Nowhere => {
+            let existing = runtime.limited(DISCOVERY_WINDOW, discover(runtime, network, setup, peers)).await;
+            let voters = if existing.is_some() { Vec::new() } else { vec![own] };
+            bind(disk, &voters).await?;
+            (existing.unwrap_or(setup.cluster), voters)
+        }
+        Belongs::Alone => {
             // From now on others may count on it, and it joins nobody whatever its settings say.
             bind(disk, &[own]).await?;
             (setup.cluster, vec![own])
@@ -158,6 +169,49 @@ fn myself(setup: &Setup, peers: &PeerSetup) -> Myself {
     Myself { cluster: None, node, directory, epoch: None, incarnation, cores }
 }
 
+/// The other initial voters, if the settings list this broker as one.
+fn other_founders(peers: &PeerSetup) -> Vec<(Option<NodeId>, &Address)> {
+    if peers.names_itself {
+        peers.brokers.iter().map(|(node, at)| (Some(*node), at)).collect()
+    } else if peers.bootstrap.contains(&peers.address) {
+        peers.other_bootstrap_servers().map(|at| (None, at)).collect()
+    } else {
+        Vec::new()
+    }
+}
+
+/// Waits for evidence that this broker's cluster already exists, and returns its id. The first broker of a cluster that grew has
+/// no other broker in its settings, so a replaced disk looks like a first start.
+async fn discover<R: Runtime, N: Network>(
+    runtime: &R,
+    network: &N,
+    setup: &Setup,
+    peers: &PeerSetup,
+) -> Uuid {
+    let (myself, log_limiter) = (myself(setup, peers), LogRateLimiter::default());
+    // A guest without a cluster would count this directory among its initial voters.
+    let screen = async |guest: &Guest| guest.cluster.is_none().then_some(Refusal::Starting);
+    let dialled = async {
+        loop {
+            let link = network.accept().await;
+            let (answering, own) = (Answering::new(runtime.random_id()), (&myself, &peers.secret));
+            let answer = answer(&link, answering, own, &screen, &log_limiter, runtime.monotonic());
+            let guest = runtime.limited(GREETED_WITHIN, answer).await.flatten();
+            if let Some(Guest { cluster: Some(cluster), wanted_node: Some(_), node, .. }) = guest {
+                tracing::warn!(
+                    broker = node.0,
+                    "the data directory is empty, but a running cluster expects this broker; rejoining it"
+                );
+                return cluster;
+            }
+        }
+    };
+    if peers.other_bootstrap_servers().next().is_none() {
+        return dialled.await;
+    }
+    select(pin!(dialled), pin!(seek(runtime, network, setup, peers))).await.factor_first().0
+}
+
 /// Learns the directories of all others, and tells them its own meanwhile: the cluster and its voters, none if they have one
 /// already.
 async fn found<R: Runtime, N: Network>(
@@ -170,10 +224,9 @@ async fn found<R: Runtime, N: Network>(
     let myself = myself(setup, peers);
     let may_count = Cell::new(is_offered(disk).await?);
     let asks = async {
-        let all = peers.brokers.iter();
-        let mut left: Vec<_> = all
-            .map(|(node, at)| Box::pin(ask(runtime, network, &myself, peers, (Some(*node), at))))
-            .collect();
+        let all = other_founders(peers).into_iter();
+        let mut left: Vec<_> =
+            all.map(|whom| Box::pin(ask(runtime, network, &myself, peers, whom))).collect();
         let mut hosts = Vec::new();
         while !left.is_empty() && (may_count.get() || hosts.iter().all(|host: &Host| host.cluster.is_none()))
         {
@@ -185,23 +238,23 @@ async fn found<R: Runtime, N: Network>(
     };
     let log_limiter = LogRateLimiter::default();
     // Whoever has no cluster may found one with the directory that it is told of now.
-    let is_refused = async |guest: &Guest| {
+    let screen = async |guest: &Guest| {
         if guest.cluster.is_some() || may_count.get() {
-            return false;
+            return None;
         }
         may_count.set(true);
         let offered = offer(disk).await;
         if let Err(error) = &offered {
             tracing::error!(%error, "another broker is not answered");
         }
-        offered.is_err()
+        offered.is_err().then_some(Refusal::Starting)
     };
     let answers = async {
         loop {
             let link = network.accept().await;
             let answering = Answering::new(runtime.random_id());
             let own = (&myself, &peers.secret);
-            let answer = answer(&link, answering, own, &is_refused, &log_limiter, runtime.monotonic());
+            let answer = answer(&link, answering, own, &screen, &log_limiter, runtime.monotonic());
             runtime.limited(GREETED_WITHIN, answer).await;
         }
     };
@@ -212,6 +265,8 @@ async fn found<R: Runtime, N: Network>(
     let others = hosts.iter().map(|host| ReplicaKey { node: host.node, directory: host.directory });
     let mut voters: Vec<ReplicaKey> = others.chain([own(setup)]).collect();
     voters.sort_unstable();
+    // Bootstrap servers may name one broker twice.
+    voters.dedup();
     let cluster = cluster_of(&voters);
     match hosts.iter().find_map(|host| host.cluster.filter(|other| *other != cluster)) {
         Some(theirs) => {
@@ -230,7 +285,7 @@ async fn seek<R: Runtime, N: Network>(runtime: &R, network: &N, setup: &Setup, p
     let myself = myself(setup, peers);
     let named = peers.brokers.iter().map(|(node, at)| (Some(*node), at));
     let all: Vec<(Option<NodeId>, &Address)> =
-        named.chain(peers.bootstrap.iter().map(|at| (None, at))).collect();
+        named.chain(peers.other_bootstrap_servers().map(|at| (None, at))).collect();
     tracing::info!("a new broker: looking for the cluster that it joins");
     loop {
         let asks = all.iter().map(|whom| Box::pin(ask(runtime, network, &myself, peers, *whom)));

@@ -21,7 +21,7 @@ use crate::node::peers::dial::GREETED_WITHIN;
 use crate::node::peers::greet::{answer, greet};
 use crate::node::peers::post::PeerSetup;
 use crate::node::start::setup::Setup;
-use crate::peer::{Answering, Dialling, Frame, Guest, Myself, Protocols, Whom};
+use crate::peer::{Answering, Dialling, Frame, Guest, Myself, Protocols, Refusal, Whom};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -47,7 +47,7 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
         verified => return verified,
     };
     tracing::error!(%error, "local metadata is corrupt; requesting a copy from the active controller");
-    let configured = peers.brokers.iter().map(|(_, address)| address).chain(&peers.bootstrap);
+    let configured = peers.brokers.iter().map(|(_, address)| address).chain(peers.other_bootstrap_servers());
     let sources = RefCell::new(configured.cloned().collect());
     let repair = Repair { runtime, network, setup, peers, myself, sources };
     match select(pin!(repair.run(disk)), pin!(repair.discover_sources())).await {
@@ -70,7 +70,7 @@ async fn verify<D: Disk>(disk: &D, setup: &Setup, peers: &PeerSetup) -> Result<(
         None if last.index == 0 || (newest.cluster().is_some() && newest.sessions().len() == 0) => Ok(()),
         None => {
             let is_sole_founder = peers.brokers.is_empty()
-                && peers.bootstrap.is_empty()
+                && peers.other_bootstrap_servers().next().is_none()
                 && newest.cluster() == Some(setup.cluster);
             let is_sole_voter = newest.voters().map_or(is_sole_founder, |set| set.all() == [own]);
             if is_sole_voter { Ok(bind(disk, &[own]).await?) } else { no_ballot }
@@ -161,10 +161,10 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             let link = self.network.accept().await;
             let announced = async {
                 // A broker without a cluster would take this directory for an empty one, and found a new cluster with it.
-                let is_refused = async |guest: &Guest| guest.cluster.is_none();
+                let screen = async |guest: &Guest| guest.cluster.is_none().then_some(Refusal::Starting);
                 let (answering, own) =
                     (Answering::new(self.runtime.random_id()), (&self.myself, &self.peers.secret));
-                answer(&link, answering, own, is_refused, &log_limiter, self.runtime.monotonic()).await?;
+                answer(&link, answering, own, screen, &log_limiter, self.runtime.monotonic()).await?;
                 loop {
                     if let Frame::Part { bytes, .. } = Frame::decode(&link.receive(BLOCK).await.ok()?).ok()? {
                         return Word::decode(&Bytes::copy_from_slice(bytes)).ok();

@@ -2,9 +2,9 @@
 //!
 //! | event | noticed by | fenced after |
 //! |---|---|---|
-//! | a process is killed | its connections end, and none comes again | [`GONE_AFTER`] |
-//! | a machine or a network is gone, a process stands still | its connections fall silent | 2 s more |
-//! | a disk fails, or hangs for 30 s | the broker [says so](super::ailing), or a core of it | [`GONE_AFTER`] |
+//! | a process is killed | its connections end, and none comes again | `broker.session.timeout.ms` |
+//! | a machine or a network is gone, a process stands still | its connections fall silent, in either direction | 2 s more |
+//! | a disk fails, or hangs for 30 s | the broker [says so](super::ailing), or a core of it | [`FAILED_DISK_GRACE`] |
 //! | a broker stops | it says so | at once |
 //!
 //! A partition without a leader gets one by an [election](super::elections). One whose leader's disk is slow is
@@ -29,8 +29,8 @@ use crate::metadata::{BrokerSession, Image};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
-/// A broker that has no connection to the quorum's leader for so long is fenced. One that only lost it is back within 100 ms.
-const GONE_AFTER: Duration = Duration::from_millis(500);
+/// A broker that reports a failed disk for this long is fenced, whatever its session timeout.
+const FAILED_DISK_GRACE: Duration = Duration::from_millis(500);
 
 /// How often the quorum's leader looks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -208,20 +208,23 @@ impl<R: Runtime> Core<R> {
                 let steady = lives.iter().filter(|(_, (since, _))| now.since(*since) > STEADY_AFTER);
                 self.prefer_leaders(steady.map(|((node, _), _)| *node).collect()).await;
             }
-            slow.retain(|node, _| self.is_slow(*node));
-            for (&(node, _), (since, _)) in lives.iter_mut().filter(|((node, _), _)| self.is_slow(*node)) {
+            slow.retain(|node, _| self.is_degraded(*node));
+            for (&(node, _), (since, _)) in lives.iter_mut().filter(|((node, _), _)| self.is_degraded(*node))
+            {
                 // It is steady once it was well for as long as one that was away.
                 *since = now;
                 if now.since(*slow.entry(node).or_insert(now)) < SLOW_TOGETHER {
                     continue;
                 }
-                self.relieve(node, |other| self.is_there(other) && !self.is_slow(other)).await;
+                self.relieve(node, |other| self.is_there(other) && !self.is_degraded(other)).await;
             }
             let mut gone = Vec::new();
             for (&(node, incarnation), (_, last)) in &mut lives {
+                let session_timeout = self.node.settings.liveness.session_timeout;
+                let timeout = if self.ails(node) { FAILED_DISK_GRACE } else { session_timeout };
                 if self.is_there(node) {
                     *last = now;
-                } else if now.since(*last) > GONE_AFTER {
+                } else if now.since(*last) > timeout {
                     gone.push((node, incarnation));
                 }
             }
@@ -254,11 +257,12 @@ impl<R: Runtime> Core<R> {
     /// Whether a broker can be reached and can write, as far as this one knows.
     pub(super) fn is_there(&self, node: NodeId) -> bool {
         let session = self.catalog().image().session(node).copied();
-        let hears = || session.is_none_or(|session| self.peers.hears(node, session.incarnation));
+        let is_connected =
+            || session.is_none_or(|session| self.peers.is_connected_both_ways(node, session.incarnation));
         // Until this process registers, the ISRs that name this broker describe the log of the previous one.
         let is_self = node == self.node.id
             && session.is_none_or(|session| session.incarnation == self.node.incarnation);
-        !self.ails(node) && (is_self || hears())
+        !self.ails(node) && (is_self || is_connected())
     }
 
     /// Fences a life of a broker, once: it may be there again, and registered, before this broker hears that it was fenced.

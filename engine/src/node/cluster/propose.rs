@@ -25,6 +25,9 @@ const OWED_FOR: Duration = Duration::from_millis(100);
 /// How long a broker that votes alone waits: for as long as its disk takes, as nobody else can have decided otherwise.
 const MADE_ALONE_WITHIN: Duration = Duration::from_hours(24);
 
+/// How often a response is offered to a connection that is not open.
+const RESEND_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Why a proposal was not made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::node) enum NotMade {
@@ -175,7 +178,11 @@ impl<R: Runtime> Core<R> {
         base: Position,
         records: Vec<MetadataRecord>,
     ) {
-        let verdict = match self.propose_here(base, &records).await {
+        // A broker that was fenced because it is unreachable must not register again, or evict its followers from the ISR.
+        let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
+        let proposed =
+            if is_reachable { self.propose_here(base, &records).await } else { Err(NotMade::NoLeader) };
+        let verdict = match proposed {
             Ok(position) => {
                 let owed = &self.control().owed;
                 owed.set(owed.get().filter(|node| *node != from));
@@ -192,8 +199,12 @@ impl<R: Runtime> Core<R> {
                 Verdict::Refused
             }
         };
-        // Where the way there is cut, it has given up already or will.
-        let _ = self.peers.send(from, Word::Answer { question, verdict }.encode());
+        // The connection to a broker that has just started may not be open yet.
+        let (response, give_up) =
+            (Word::Answer { question, verdict }.encode(), self.monotonic().after(MADE_WITHIN));
+        while self.peers.send(from, response.clone()).is_err() && self.monotonic() < give_up {
+            self.runtime.sleep(RESEND_INTERVAL).await;
+        }
     }
 
     /// Lets another broker be next. This one hears of each change first, and would be first each time while it has any to make.

@@ -127,6 +127,7 @@ impl<R: Runtime> Core<R> {
                     | Word::Propose { .. }
                     | Word::Answer { .. }
                     | Word::Ails { .. }
+                    | Word::DiskFull
                     | Word::Here(_)
                     | Word::Follow { .. }
                     | Word::News { .. }
@@ -154,6 +155,7 @@ impl<R: Runtime> Core<R> {
                 Ok(Word::Answer { question, verdict }) => self.take_verdict(question, verdict),
                 Ok(Word::Ails { is_slow: false }) => self.note_ailment(from, incarnation),
                 Ok(Word::Ails { is_slow: true }) => self.note_slow(from),
+                Ok(Word::DiskFull) => self.note_full(from),
                 Ok(Word::Here(address)) => self.meet(from, address),
                 Ok(Word::Follow { question, after }) => {
                     self.runtime.spawn(self.clone().tell_committed(from, question, after));

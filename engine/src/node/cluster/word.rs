@@ -7,6 +7,7 @@
 //! | 3 | answer | u64 question · u8 verdict · u64 index |
 //! | 4, 5 | copies, copied | of [replicas](crate::replica), between any cores |
 //! | 6 | ails | u8: 0 it can write nothing, 1 its disk is slow |
+//! | 32 | disk full | none; from protocol version 4 |
 //! | 7, 8 | lack, given | of replicas too, between any cores |
 //! | 35, 36 | verify log, log verified | see [`VerifyLogRequest`]; between any cores, from protocol 4 |
 //! | 9 | here | string host, u16 port where the broker that says it takes connections of others |
@@ -75,6 +76,8 @@ pub enum Word {
     Copied(Copied),
     /// The broker that says it can write nothing now, or is slow to.
     Ails { is_slow: bool },
+    /// The sender refuses producers for lack of disk space.
+    DiskFull,
     /// It cannot read records that the other one may have.
     Lack(Lack),
     /// Some of those.
@@ -238,6 +241,7 @@ impl Word {
                 put(5, &[]);
                 copied.encode(&mut out);
             }
+            Word::DiskFull => put(32, &[]),
             Word::Ails { is_slow } => {
                 put(6, &[]);
                 out.push((*is_slow).into());
@@ -371,6 +375,7 @@ impl Word {
                 how @ (0 | 1) => r.end().map(|()| Word::Ails { is_slow: how == 1 }),
                 _ => Err(Malformed::Range),
             },
+            32 => r.end().map(|()| Word::DiskFull),
             7 => Ok(Word::Lack(Lack::decode(r.0)?)),
             8 => Ok(Word::Given(Given::decode(bytes, 1)?)),
             35 => VerifyLogRequest::decode(r).map(Word::VerifyLog),

@@ -4,11 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::greet::{Away, greet};
+use super::identity::DuplicateRefusals;
 use super::post::PeerSetup;
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
 use crate::node::core::Core;
-use crate::peer::{Dialling, Myself, Whom};
+use crate::peer::{Dialling, GreetError, Myself, Refusal, Whom};
 
 /// How long a connection and its greeting may take.
 pub(crate) const GREETED_WITHIN: Duration = Duration::from_secs(2);
@@ -17,6 +18,9 @@ pub(crate) const GREETED_WITHIN: Duration = Duration::from_secs(2);
 /// that comes back is found within the last.
 pub(crate) const AGAIN_AFTER: Duration = Duration::from_millis(50);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(1);
+
+/// The pause after a refusal as a duplicate. It lets a restarted broker replace its predecessor before that one is fenced.
+const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
 impl<R: Runtime> Core<R> {
     /// What this broker says of itself.
@@ -47,16 +51,25 @@ impl<R: Runtime> Core<R> {
     ) {
         let outgoing = self.peers.outgoing((node, core));
         let (mut pause, mut said, mut failures) = (AGAIN_AFTER, None, 0);
+        let mut duplicate = DuplicateRefusals::default();
         while !self.peers.has_ended() {
             let mut addresses = self.addresses_of(&setup, node);
             if addresses.is_empty() {
                 break;
             }
+            addresses.retain(|address| !duplicate.is_final(address));
+            if addresses.is_empty() {
+                self.runtime.sleep(AGAIN_AFTER_MAX).await;
+                continue;
+            }
             let address: Address = addresses.swap_remove(failures % addresses.len());
             let whom = Whom { node: Some(node), core };
             let (connection, nonce) = (self.peers.next_connection(), self.runtime.random_id());
             let secret = setup.secret.clone();
-            let dialling = Dialling::new(&self.myself(&setup), secret, self.id, connection, whom, nonce);
+            let mut dialling = Dialling::new(&self.myself(&setup), secret, self.id, connection, whom, nonce);
+            if self.catalog().image().address(node) == Some(&address) {
+                dialling.expect_member();
+            }
             let greeting = greet(&network, &address, dialling);
             match self.runtime.limited(GREETED_WITHIN, greeting).await.unwrap_or(Err(Away::Late)) {
                 Ok((link, host)) => {
@@ -81,6 +94,10 @@ impl<R: Runtime> Core<R> {
                 }
                 Err(away) => {
                     failures += 1;
+                    if matches!(away, Away::Greeting(GreetError::Refused(Refusal::Duplicate(_)))) {
+                        duplicate.record(&address);
+                        pause = DUPLICATE_RETRY;
+                    }
                     // Once for each cause: it may last for days.
                     if said.as_ref() != Some(&away) {
                         tracing::warn!(broker = node.0, %address, "no connection to another broker: {away}");

@@ -3,8 +3,8 @@
 use crate::base::{Instant, LogRateLimiter};
 use crate::io::{Address, Link, LinkError, Network};
 use crate::peer::{
-    Answer, Answering, Dialling, GREETING_BYTES_MAX, GreetError, Guest, Host, Myself, Secret, Stranger,
-    WINDOW_BYTES,
+    Answer, Answering, Dialling, GREETING_BYTES_MAX, GreetError, Guest, Host, Myself, Refusal, Secret,
+    Stranger, WINDOW_BYTES,
 };
 
 /// Why there is no connection.
@@ -36,12 +36,13 @@ pub(crate) async fn greet<N: Network>(
     Ok((link, host))
 }
 
-/// Who dialled, if it may come in: `is_taken` says whether another broker has its id.
+/// Runs the accepting side of the handshake, and returns the guest if it is admitted. `screen` sees guests that know the secret,
+/// including those of another cluster, and may give a reason to refuse them.
 pub(crate) async fn answer(
     link: &impl Link,
     answering: Answering,
     (myself, secret): (&Myself, &Secret),
-    is_taken: impl AsyncFnOnce(&Guest) -> bool,
+    screen: impl AsyncFnOnce(&Guest) -> Option<Refusal>,
     log_limiter: &LogRateLimiter,
     now: Instant,
 ) -> Option<Guest> {
@@ -52,14 +53,18 @@ pub(crate) async fn answer(
         // Who only looks whether a port is open is no news.
         Err(_) => return None,
     };
-    let is_taken = match &answer {
-        Answer::Welcome(guest, _) => is_taken(guest).await,
-        _ => false,
+    let refusal = match &answer {
+        Answer::Welcome(guest, _) | Answer::Refuse(guest, Refusal::Cluster(_), _) => {
+            screen(guest).await.map(|why| Answer::refuse(*guest, why))
+        }
+        _ => None,
     };
-    match answer.unless_taken(|_| is_taken) {
+    match refusal.unwrap_or(answer) {
         Answer::Welcome(guest, frame) => link.send(&[&frame]).await.ok().map(|()| guest),
         Answer::Refuse(guest, why, frame) => {
-            if let Some(suppressed) = log_limiter.admit_reason(why.to_string(), now) {
+            if why != Refusal::Starting
+                && let Some(suppressed) = log_limiter.admit_reason(why.to_string(), now)
+            {
                 let from = link.peer();
                 tracing::warn!(
                     broker = guest.node.0,

@@ -1,5 +1,6 @@
-//! Where other brokers are. Three know: the broker itself says it when it connects, the metadata have it of all that are
-//! registered, and the settings name those that found the cluster. Any of them may be out of date, so each is tried in its turn.
+//! The addresses of other brokers: from `controller.quorum.voters`, from the broker itself when it connects, and from the metadata.
+//!
+//! The stored address of a configured voter is never dialled. In a copy of a data directory it leads to the original cluster.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use super::post::PeerSetup;
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
 use crate::node::core::Core;
+use crate::node::mailbox::mail::Mail;
 use crate::peer::{Dialling, Whom};
 
 /// How often a broker that reaches no other looks whether one is at the addresses of its settings.
@@ -29,7 +31,8 @@ impl<R: Runtime> Core<R> {
         }
         let told = self.peers.met.borrow().get(&node).cloned();
         let mut addresses: Vec<Address> = Vec::new();
-        for address in told.into_iter().chain(image.address(node).cloned()).chain(set) {
+        let stored = image.address(node).filter(|_| set.is_none()).cloned();
+        for address in set.into_iter().chain(told).chain(stored) {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -39,6 +42,13 @@ impl<R: Runtime> Core<R> {
 
     /// Another broker says where it takes connections, or answered there. On core 0.
     pub(in crate::node) fn meet(&self, node: NodeId, address: Address) {
+        for other in (1..self.node.cores).map(CoreId) {
+            let address = address.clone();
+            let note = move |core: &Rc<Core<R>>| {
+                core.peers.met.borrow_mut().insert(node, address);
+            };
+            self.mailbox.send(other, Mail::Run(Box::new(note)));
+        }
         self.peers.met.borrow_mut().insert(node, address);
         self.connect((node, CoreId(0)));
     }
@@ -61,7 +71,7 @@ impl<R: Runtime> Core<R> {
     pub(super) async fn seek_company<N: Network>(self: Rc<Self>, network: N, setup: PeerSetup) {
         loop {
             let is_lonely = self.peers.connected().is_empty();
-            for address in setup.bootstrap.iter().filter(|_| is_lonely) {
+            for address in setup.other_bootstrap_servers().filter(|_| is_lonely) {
                 // The connections that count begin with 1.
                 let (connection, nonce) = (0, self.runtime.random_id());
                 let (whom, secret) = (Whom { node: None, core: CoreId(0) }, setup.secret.clone());

@@ -7,6 +7,7 @@
 //! | `dial` | that a connection to a broker is there, and comes back |
 //! | `meet` | which brokers there are, and where |
 //! | `welcome` | who may come in, and to which core |
+//! | `identity` | what happens when two processes claim one broker id |
 //! | `talk` | what goes over a connection, and when it counts as dead |
 //!
 //! Who dials sends messages, who is dialled acknowledges them: two brokers have a connection for each direction. So neither
@@ -14,6 +15,7 @@
 
 pub(crate) mod dial;
 pub(crate) mod greet;
+mod identity;
 mod meet;
 pub(crate) mod post;
 pub(crate) mod talk;

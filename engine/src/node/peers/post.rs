@@ -22,10 +22,17 @@ pub struct PeerSetup {
     pub brokers: Vec<(NodeId, Address)>,
     /// Whether this broker is among them.
     pub names_itself: bool,
-    /// `controller.quorum.bootstrap.servers`.
+    /// `controller.quorum.bootstrap.servers`. It contains `address` only if the listed brokers are the initial voters.
     pub bootstrap: Vec<Address>,
     /// Where other brokers reach this one.
     pub address: Address,
+}
+
+impl PeerSetup {
+    /// The bootstrap servers other than this broker.
+    pub(crate) fn other_bootstrap_servers(&self) -> impl Iterator<Item = &Address> {
+        self.bootstrap.iter().filter(|server| **server != self.address)
+    }
 }
 
 /// A message that came.
@@ -161,12 +168,20 @@ impl Peers {
         self.incoming.borrow().get(&(node, CoreId(0))).map(|incoming| incoming.guest.protocols.last)
     }
 
-    /// Whether there is a connection to this core from that life of a broker.
-    pub(crate) fn hears(&self, node: NodeId, incarnation: Uuid) -> bool {
+    /// Whether this incarnation of a broker is connected to this core, and this core to that broker. Each connection carries
+    /// messages in one direction, so a broker with only one of them can neither replicate nor follow the metadata.
+    pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
+        self.connection((node, CoreId(0))) > 0
+            && self.find_guest(node, |guest| guest.incarnation == incarnation).is_some()
+    }
+
+    /// A connection from any core of a broker that matches `predicate`.
+    pub(crate) fn find_guest(&self, node: NodeId, predicate: impl Fn(&Guest) -> bool) -> Option<Guest> {
         let incoming = self.incoming.borrow();
         incoming
             .range((node, CoreId(0))..=(node, CoreId(u16::MAX)))
-            .any(|(_, i)| i.guest.incarnation == incarnation)
+            .map(|(_, from)| from.guest)
+            .find(predicate)
     }
 
     /// The number of the connection to a core of another broker, from 1 up; 0 while there is none.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::greet::answer;
+use super::identity;
 use super::post::PeerSetup;
 use crate::base::{CoreId, Signal};
 use crate::io::{Link, Network, Runtime};
@@ -54,12 +55,6 @@ impl<R: Runtime> Core<R> {
         jobs
     }
 
-    /// Whether another broker with the id of this one is there: a life that is registered and not missed yet, on another directory.
-    fn is_taken(&self, guest: &Guest) -> bool {
-        let session = self.catalog().image().session(guest.node).copied();
-        session.is_some_and(|session| !session.is_fenced && session.directory != guest.directory)
-    }
-
     async fn take_guests<N: Network>(self: Rc<Self>, network: N, setup: PeerSetup) {
         let greetings = Rc::new(Greetings::default());
         loop {
@@ -75,8 +70,14 @@ impl<R: Runtime> Core<R> {
             self.runtime.spawn(async move {
                 let (myself, answering) = (core.myself(&setup), Answering::new(core.runtime.random_id()));
                 let own = (&myself, &setup.secret);
-                let is_taken = async |guest: &Guest| core.is_taken(guest);
-                let answer = answer(&link, answering, own, is_taken, &core.log_limiter, core.monotonic());
+                let screen = async |&guest: &Guest| {
+                    // Only core 0 has a connection from every running broker.
+                    core.call(CoreId(0), move |core| async move {
+                        identity::screen(&guest, &core.node, core.catalog().image(), &core.peers)
+                    })
+                    .await
+                };
+                let answer = answer(&link, answering, own, screen, &core.log_limiter, core.monotonic());
                 let guest = core.runtime.limited(GREETED_WITHIN, answer).await;
                 greetings.count.set(greetings.count.get() - 1);
                 greetings.ended.notify();

@@ -20,10 +20,6 @@ const TEND_EVERY: Duration = Duration::from_millis(50);
 /// So many partitions are looked at before others have their turn.
 const TENDED_AT_ONCE: usize = 256;
 
-/// A replica that was not as far as its leader for so long leaves the in-sync ones. Kafka waits 30 s by default, and every producer
-/// with `acks=all` as long.
-const LAG_MAX: Duration = Duration::from_secs(5);
-
 impl<R: Runtime> Core<R> {
     /// A start: readers see nothing of a partition with other replicas before this broker leads it. What it has shown before it shows
     /// again then, and the rest once it is known how far the others are.
@@ -167,7 +163,8 @@ impl<R: Runtime> Core<R> {
                         self.shard.set_replicated_end(key, led.epoch(), led.replicated_end());
                         // First: nobody joins with what is deleted since the last look.
                         led.delete(ends.log_start);
-                        let wish = led.tend(now, LAG_MAX, |node| self.replicas.is_slow(node, now));
+                        let lag_max = self.node.settings.liveness.replica_lag_max;
+                        let wish = led.tend(now, lag_max, |node| self.replicas.is_slow(node, now));
                         if let Some(isr) = wish {
                             let mut change = IsrChange::new(self.catalog().image(), key, led.epoch(), &isr);
                             change.incomplete = led.incomplete();

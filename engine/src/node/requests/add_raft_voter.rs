@@ -10,6 +10,7 @@ use super::raft_voters::change_voters;
 use crate::base::NodeId;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ReplicaKey};
+use crate::node::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -20,7 +21,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     let key = ReplicaKey { node: NodeId(request.voter_id), directory: request.voter_directory_id };
     let id = key.node.0;
-    let changed = change_voters(call.core, request.cluster_id, move |image, mut voters| {
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
+    let changed = change_voters(call.core, request.cluster_id, timeout, move |image, mut voters| {
         if voters.iter().any(|voter| voter.node == key.node) {
             return Err((ErrorCode::DuplicateVoter, format!("broker {id} votes already")));
         }

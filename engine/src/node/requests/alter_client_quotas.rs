@@ -9,6 +9,7 @@ use super::errors::{Fault, of_control, of_permit, told};
 use super::quota_entity;
 use crate::io::Runtime;
 use crate::metadata::{Amount, MetadataRecord, Operation, QuotaEntity};
+use crate::node::requested_change::ChangeTimeout;
 use crate::security::check_amount;
 
 /// What is set for an entity: names, and amounts; none removes.
@@ -35,7 +36,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     });
     let wanted: Vec<Change> = outcomes.iter().flatten().cloned().collect();
     if !request.validate_only && !wanted.is_empty() {
-        let change = call.core.change(move |catalog| {
+        let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
             let known = catalog.image().quotas();
             let records = wanted.iter().flat_map(|(entity, ops)| {
                 ops.iter().filter_map(move |(name, value)| {

@@ -18,6 +18,7 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::requested_change::ChangeTimeout;
 use crate::node::view::View;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -70,7 +71,7 @@ async fn move_to_brokers<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>) 
     }
     let (cores, count) = (call.core.node.cores, wanted.len());
     let may_resize = request.allow_replication_factor_change;
-    let change = call.core.change(move |catalog| {
+    let change = call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = reassign(context, &wanted, may_resize);
         (decision.records, decision.replies)

@@ -12,6 +12,7 @@ use super::call::{Call, Refused};
 use super::errors::{Fault, of_control, of_permit, told};
 use crate::io::Runtime;
 use crate::metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
+use crate::node::requested_change::ChangeTimeout;
 
 /// The longest name, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
@@ -85,7 +86,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let names: Vec<&str> = users.keys().copied().collect();
     let asked: Vec<Result<Vec<Change>, Fault>> = users.into_values().collect();
     let (count, wanted) = (asked.len(), asked);
-    let change = call.core.change(move |catalog| {
+    let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
         let known = catalog.image().credentials();
         let outcomes: Vec<Result<(), Fault>> = wanted.iter().map(|of_user| check(known, of_user)).collect();
         let good = wanted.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());

@@ -14,6 +14,7 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::core::Core;
 use crate::node::process::Node;
+use crate::node::requested_change::ChangeTimeout;
 
 /// Whose settings are to be altered.
 pub(crate) fn target(resource_type: i8, name: &str, this: &Node) -> Result<AlterTarget, Fault> {
@@ -67,7 +68,7 @@ pub(crate) async fn alter<R: Runtime>(
         .map(|(target, alteration)| AlterConfigs { target: target.clone(), alteration: alteration.clone() })
         .collect();
     let (cores, count) = (core.node.cores, good.len());
-    let change = core.change(move |catalog| {
+    let change = core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = alter_configs(context, &good, validate_only);
         (decision.records, decision.replies)

@@ -10,6 +10,7 @@ use super::errors::{Fault, of_control, of_permit, told};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requested_change::ChangeTimeout;
 
 /// More entries than any installation has: each decision looks at those for one name alone, but each core keeps all.
 const ACLS_MAX: usize = 200_000;
@@ -26,7 +27,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.creations.iter().map(|new| may.clone().and_then(|()| created(new))).collect();
     let wanted: Vec<Acl> = outcomes.iter().flatten().cloned().collect();
     if !wanted.is_empty() {
-        let change = call.core.change(move |catalog| {
+        let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
             let known = catalog.image().acls();
             if known.len() + wanted.len() > ACLS_MAX {
                 let message = format!("a cluster has at most {ACLS_MAX} ACLs");

@@ -11,6 +11,7 @@ use super::errors::of_control;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requested_change::ChangeTimeout;
 use crate::security::{TokenWish, add_token};
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -60,9 +61,11 @@ async fn create<R: Runtime>(call: &Call<'_, R>, wish: TokenWish) -> Result<Respo
         Arc::new(core.runtime.aside(move || wish.issue(&settings, now_ms)).await)
     };
     let new = token.clone();
-    let added = core.change(move |catalog| match add_token(catalog.image().tokens(), &new) {
-        Ok(records) => (records, Ok(())),
-        Err(refusal) => (Vec::new(), Err(code(refusal))),
+    let added = core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+        match add_token(catalog.image().tokens(), &new) {
+            Ok(records) => (records, Ok(())),
+            Err(refusal) => (Vec::new(), Err(code(refusal))),
+        }
     });
     added.await.map_err(|error| of_control(&error).0)??;
     call.did("created a delegation token", [format!("{} of {}", token.id, token.owner)]);

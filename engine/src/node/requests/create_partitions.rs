@@ -14,6 +14,7 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::INTERNAL_TOPICS;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -42,11 +43,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         vec![Err(fault); wanted.len()]
     } else {
         let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, wanted.len());
-        let change = call.core.change(move |catalog| {
-            let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
-            let decision = grow_topics(context, &wanted, &INTERNAL_TOPICS, validate_only);
-            (decision.records, decision.replies)
-        });
+        let change =
+            call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
+                let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
+                let decision = grow_topics(context, &wanted, &INTERNAL_TOPICS, validate_only);
+                (decision.records, decision.replies)
+            });
         match change.await {
             Ok(replies) => {
                 replies.into_iter().map(|r| r.map_err(|e| (errors::of_refusal(&e), e.message))).collect()

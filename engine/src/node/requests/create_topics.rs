@@ -17,6 +17,7 @@ use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::control::ControlError;
 use crate::node::core::Core;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -50,7 +51,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     {
         fails(code, &message)
     } else {
-        match create(call.core, wanted, request.validate_only).await {
+        match create(call.core, wanted, request.validate_only, ChangeTimeout::from_millis(request.timeout_ms))
+            .await
+        {
             Err(error) => {
                 let (code, message) = errors::of_control(&error);
                 fails(code, &message)
@@ -87,10 +90,11 @@ pub(crate) async fn create<R: Runtime>(
     core: &Rc<Core<R>>,
     wanted: Vec<CreateTopic>,
     validate_only: bool,
+    timeout: ChangeTimeout,
 ) -> Result<Vec<Result<CreatedTopic, ItemRefused>>, ControlError> {
     let cores = core.node.cores;
     let ids: Vec<Uuid> = wanted.iter().map(|_| core.runtime.random_id()).collect();
-    core.change(move |catalog| {
+    core.change_within(timeout, move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
         let mut ids = ids.iter().copied();
         let new_id = || ids.next().expect("one for each topic");

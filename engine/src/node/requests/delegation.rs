@@ -8,6 +8,7 @@ use super::call::Call;
 use super::errors::of_control;
 use crate::config::DelegationSettings;
 use crate::io::Runtime;
+use crate::node::requested_change::ChangeTimeout;
 use crate::security::{TokenChange, TokenRefusal};
 
 /// The settings, for a client that may deal in tokens: it has proved who it is, and not by a token, which could else live for ever.
@@ -41,7 +42,7 @@ pub(super) async fn change<R: Runtime>(
 ) -> Result<i64, ErrorCode> {
     let (settings, principal) = (admit(call)?.clone(), call.session.who.principal.clone());
     let (fingerprint, now_ms) = (auth::delegation::fingerprint(hmac), call.core.now().wall.0);
-    let changed = call.core.change(move |catalog| {
+    let changed = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
         match change.decide(catalog.image().tokens(), (&principal, &fingerprint), &settings, now_ms) {
             Ok((record, token)) => (vec![record], Ok(token)),
             Err(refusal) => (Vec::new(), Err(code(refusal))),

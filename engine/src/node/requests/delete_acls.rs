@@ -13,6 +13,7 @@ use super::errors::{Fault, of_control, of_permit};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requested_change::ChangeTimeout;
 
 /// Entries that one request deletes at most, as in Kafka.
 const DELETED_MAX: usize = 10_000;
@@ -42,7 +43,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let filters: Vec<Result<Filter, Fault>> =
         request.filters.iter().map(|asked| may.clone().and_then(|()| filter(asked))).collect();
     let asked = filters.clone();
-    let change = call.core.change(move |catalog| {
+    let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
         let known = catalog.image().acls();
         let (mut looks, mut matches) = (0, 0);
         let found = |filter: &Result<Filter, Fault>| -> Result<Vec<Acl>, Fault> {

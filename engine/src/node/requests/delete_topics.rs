@@ -16,6 +16,7 @@ use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::requested_change::ChangeTimeout;
 
 /// The first version whose topics may be named by id.
 const VERSION_WITH_IDS: i16 = 6;
@@ -67,7 +68,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     // Several changes if they are many: what else the cores do goes on in between.
     for part in wanted.chunks(TOPICS_PER_REQUEST_MAX) {
-        responses.extend(delete(call.core, part).await);
+        responses.extend(delete(call.core, part, ChangeTimeout::from_millis(request.timeout_ms)).await);
     }
     let gone = responses.iter().filter(|result| !result.error_code.is_err());
     call.did("deleted topics", gone.filter_map(|result| result.name.as_deref()));
@@ -95,9 +96,13 @@ fn refusal(catalog: &Catalog, permit: &Permit, asked: &DeleteTopic) -> Option<To
 }
 
 /// Deletes topics in one change.
-async fn delete<R: Runtime>(core: &Rc<Core<R>>, asked: &[DeleteTopic]) -> Vec<TopicResult<'static>> {
+async fn delete<R: Runtime>(
+    core: &Rc<Core<R>>,
+    asked: &[DeleteTopic],
+    timeout: ChangeTimeout,
+) -> Vec<TopicResult<'static>> {
     let (wanted, cores) = (asked.to_vec(), core.node.cores);
-    let change = core.change(move |catalog| {
+    let change = core.change_within(timeout, move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = delete_topics(context, &wanted);
         (decision.records, decision.replies)

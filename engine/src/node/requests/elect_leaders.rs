@@ -17,6 +17,7 @@ use crate::io::Runtime;
 use crate::metadata::{Operation, Topic};
 use crate::node::control::ControlError;
 use crate::node::core::Core;
+use crate::node::requested_change::ChangeTimeout;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -63,7 +64,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             let elect = |core: Rc<Core<R>>| core.elect_whoever_is_left(asked);
             call.core.call(CoreId(0), elect).await
         }
-        _ => elect(&call, asked).await,
+        _ => elect(&call, asked, ChangeTimeout::from_millis(request.timeout_ms)).await,
     };
     let outcomes: Vec<Result<(), Fault>> = match decided {
         Ok(replies) => {
@@ -92,9 +93,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 async fn elect<R: Runtime>(
     call: &Call<'_, R>,
     asked: Vec<(Arc<str>, i32)>,
+    timeout: ChangeTimeout,
 ) -> Result<Vec<Result<(), controller::Refused>>, ControlError> {
     let cores = call.core.node.cores;
-    let change = call.core.change(move |catalog| {
+    let change = call.core.change_within(timeout, move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = elect_preferred(context, &asked);
         (decision.records, decision.replies)

@@ -112,7 +112,13 @@ pub(crate) fn of_control(error: &ControlError) -> (ErrorCode, String) {
     if !matches!(error, ControlError::Lost(_)) {
         tracing::error!(%error, "a change of the cluster was not made");
     }
-    (ErrorCode::KafkaStorageError, error.to_string())
+    let code = match error {
+        ControlError::TimedOut | ControlError::NoLeader | ControlError::Overtaken | ControlError::InDoubt => {
+            ErrorCode::RequestTimedOut
+        }
+        _ => ErrorCode::KafkaStorageError,
+    };
+    (code, error.to_string())
 }
 
 /// What whoever may not do something to the whole cluster is told, in Kafka's words.

@@ -10,6 +10,7 @@ use crate::io::Runtime;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::control::ControlError;
 use crate::node::core::Core;
+use crate::node::requested_change::ChangeTimeout;
 
 /// Creates an internal topic unless it exists, as Kafka does when a coordinator is first looked for.
 /// A coordinator's is compacted, so that nothing is deleted by age or size. A new cluster waits for the brokers that its settings name, so that
@@ -28,7 +29,7 @@ pub(crate) async fn create_unless_there<R: Runtime>(core: &Rc<Core<R>>, name: &s
         }
         CreateTopic { replication_factor: context.internal_replication(wanted), ..topic }
     };
-    match create(core, vec![topic], false).await {
+    match create(core, vec![topic], false, ChangeTimeout::AUTO_CREATE).await {
         Ok(replies) => {
             for refused in replies.into_iter().filter_map(Result::err) {
                 tracing::debug!(name, %refused, "an internal topic was not created");

@@ -17,6 +17,7 @@ use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
+use crate::node::requested_change::ChangeTimeout;
 use crate::node::view::View;
 
 /// The first version in which topics may be asked for by id.
@@ -132,7 +133,7 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, a
         return;
     }
     let names: Vec<String> = missing.iter().map(|topic| topic.name.clone()).collect();
-    match create(core, missing, false).await {
+    match create(core, missing, false, ChangeTimeout::AUTO_CREATE).await {
         Ok(replies) => {
             call.did(
                 "created topics",

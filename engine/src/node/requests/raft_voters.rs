@@ -10,18 +10,20 @@ use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::{Image, MetadataRecord, ReplicaKey, VoterSet};
 use crate::node::core::Core;
+use crate::node::requested_change::ChangeTimeout;
 
 /// Has others vote than now: `decide` is given the cluster and its voters.
 pub(super) async fn change_voters<R: Runtime>(
     core: &Rc<Core<R>>,
     cluster: Option<&str>,
+    timeout: ChangeTimeout,
     decide: impl Fn(&Image, Vec<ReplicaKey>) -> Result<Vec<ReplicaKey>, Fault> + Send + 'static,
 ) -> Result<(), Fault> {
     if cluster.is_some_and(|cluster| cluster != core.node.cluster_name()) {
         return Err((ErrorCode::InconsistentClusterId, "that is another cluster".to_owned()));
     }
     let known = core.clone().call(CoreId(0), |core| async move { core.voter_keys() }).await;
-    let change = core.change(move |catalog| {
+    let change = core.change_within(timeout, move |catalog| {
         // Those of the founding change only by a record that says so.
         let voters = catalog.image().voters().map_or_else(|| known.clone(), |set| set.voters.clone());
         match decide(catalog.image(), voters) {

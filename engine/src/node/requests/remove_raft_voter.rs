@@ -10,6 +10,7 @@ use super::raft_voters::change_voters;
 use crate::base::NodeId;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ReplicaKey};
+use crate::node::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
@@ -20,7 +21,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     let key = ReplicaKey { node: NodeId(request.voter_id), directory: request.voter_directory_id };
     let id = key.node.0;
-    let changed = change_voters(call.core, request.cluster_id, move |_, mut voters| {
+    let timeout = ChangeTimeout::DEFAULT;
+    let changed = change_voters(call.core, request.cluster_id, timeout, move |_, mut voters| {
         if !voters.contains(&key) {
             return Err((ErrorCode::VoterNotFound, format!("no broker {id} with this directory votes")));
         }

@@ -11,6 +11,7 @@ use crate::controller::unregister;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::core::Core;
+use crate::node::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request = call.decode()?;
@@ -23,9 +24,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let voting = |core: Rc<Core<R>>| async move { core.voting() };
     let voters = call.core.clone().call(CoreId(0), voting).await;
     let has_vote = voters.contains(&node);
-    let change = call.core.change(move |catalog| match unregister(catalog.image(), node, &voters) {
-        Ok(records) => (records, Ok(())),
-        Err(refused) => (Vec::new(), Err(refused)),
+    let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+        match unregister(catalog.image(), node, &voters) {
+            Ok(records) => (records, Ok(())),
+            Err(refused) => (Vec::new(), Err(refused)),
+        }
     });
     let changed = change.await;
     if has_vote && matches!(changed, Ok(Ok(()))) {

@@ -12,6 +12,7 @@ use crate::io::Runtime;
 use crate::metadata::{
     Image, METADATA_VERSION, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX,
 };
+use crate::node::requested_change::ChangeTimeout;
 
 /// The kind of update that only raises a level.
 const UPGRADE: i8 = 1;
@@ -63,7 +64,7 @@ async fn update<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, version: 
             .map(|update| update.max_version_level)
     };
     let (transactions, metadata) = (level_of(TRANSACTION_VERSION), level_of(METADATA_VERSION));
-    let change = call.core.change(move |catalog| {
+    let change = call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
         let transactions =
             transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
                 MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
