@@ -14,6 +14,7 @@ use std::sync::{Mutex, PoisonError};
 
 use engine::base::{Bug, plant};
 use sim::quorum;
+use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::plan::Plan;
 use sim::run::search::cores;
 use sim::run::{Planned, broker, cluster, transactions};
@@ -27,8 +28,56 @@ struct Found {
     failure: String,
 }
 
+/// The features that a cluster bug needs. Enabling only these makes its search short and its seeds cheap.
+fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
+    use Feature::*;
+    Some(match bug {
+        Bug::CountUnflushed
+        | Bug::ReadUncommitted
+        | Bug::AcknowledgeAlone
+        | Bug::KeepOneVoter
+        | Bug::KeepDead
+        | Bug::LeadOutOfSync
+        | Bug::ShareLeaderEpoch
+        | Bug::ForgetLostCopies
+        | Bug::DenyUnsettled
+        | Bug::FollowWithoutProducers
+        | Bug::AdoptWithoutProducers
+        | Bug::ShowAllAfterRestart
+        | Bug::ShrinkTooEarly
+        | Bug::CountJoinedLate
+        | Bug::ElectUnasked => &[Crashes, Isolation],
+        Bug::TrustFollowersEnd
+        | Bug::NeverCut
+        | Bug::AnswerForReplaced
+        | Bug::ShowAllAsLeader
+        | Bug::CompareEndsAlone
+        | Bug::FollowOlderLeader
+        | Bug::AcceptStaleResponse => &[Divergence],
+        Bug::AcceptStaleIsrChange | Bug::AcceptStaleProposal | Bug::JoinIsrEarly => {
+            &[Reassignment, Isolation]
+        }
+        Bug::SendUncommittedMetadata | Bug::IgnoreReplacedDisk => &[Growth, CutLinks],
+        Bug::ForgetUnclean | Bug::KeepShown => &[UncleanElection],
+        Bug::LoadUnsettled | Bug::CommitAlone => &[Groups, Crashes, Isolation],
+        Bug::EndMoveTooSoon | Bug::KeepRemovedInSync | Bug::AddInSync | Bug::LeadRemoved | Bug::KeepMoved => {
+            &[Reassignment]
+        }
+        Bug::MarkAllButOne | Bug::CommitAbortedOffsets | Bug::ForgetDecidedEnds => &[Transactions, Crashes],
+        Bug::DeleteAlone | Bug::KeepDeleted | Bug::RefuseOverlappingBatch => &[DeleteRecords, Reassignment],
+        Bug::RememberCompactedAborts => &[Transactions, Compaction],
+        Bug::CommitUnderAnyEpoch => &[Transactions, Divergence],
+        Bug::KeepStaleReplica => &[Transactions, Compaction, Rollback],
+        Bug::TrustRestartedReplica => &[Rollback],
+        _ => return None,
+    })
+}
+
 /// Damage is taken for something else only where there is some, and groups are those of whole brokers.
 fn plan(bug: Bug, seed: u64) -> Box<dyn Planned> {
+    if let Some(features) = cluster_features(bug) {
+        return Box::new(cluster::plan::Plan::with(seed, &FeatureOverrides::only(features)));
+    }
     match bug {
         Bug::TruncateDamage | Bug::ReadUnchecked => Box::new(Plan::rough(seed)),
         Bug::ResurrectRecycled | Bug::TrustFreshBlocks | Bug::SpoilSeam => Box::new(Plan::large(seed)),
@@ -52,39 +101,6 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn Planned> {
         | Bug::CountEmptyVoter
         | Bug::BelieveLastVoters
         | Bug::CountRemovedVoter => Box::new(quorum::Plan::of(seed)),
-        Bug::CountUnflushed
-        | Bug::CountJoinedLate
-        | Bug::ShrinkTooEarly
-        | Bug::ShowAllAfterRestart
-        | Bug::ReadUncommitted
-        | Bug::ShareLeaderEpoch
-        | Bug::LeadOutOfSync
-        | Bug::ElectUnasked
-        | Bug::ForgetUnclean
-        | Bug::KeepShown
-        | Bug::LoadUnsettled
-        | Bug::AdoptWithoutProducers
-        | Bug::EndMoveTooSoon
-        | Bug::KeepRemovedInSync
-        | Bug::AddInSync
-        | Bug::LeadRemoved
-        | Bug::KeepOneVoter
-        | Bug::MarkAllButOne
-        | Bug::ForgetDecidedEnds
-        | Bug::CommitAbortedOffsets
-        | Bug::TrustFollowersEnd
-        | Bug::AcknowledgeAlone
-        | Bug::CommitAlone
-        | Bug::DeleteAlone
-        | Bug::KeepDeleted
-        | Bug::FollowWithoutProducers
-        | Bug::ShowAllAsLeader
-        | Bug::DenyUnsettled
-        | Bug::NeverCut
-        | Bug::ForgetLostCopies
-        | Bug::KeepMoved
-        | Bug::AnswerForReplaced
-        | Bug::KeepDead => Box::new(cluster::plan::Plan::of(seed)),
         Bug::ReadOpenTransactions
         | Bug::SettleTooEarly
         | Bug::ForgetAborted

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use engine::base::{NodeId, PartitionKey};
+use engine::base::{NodeId, PartitionKey, Signal};
 use engine::io::Runtime;
 use engine::metadata::{Image, PartitionState};
 use engine::shard::{ReplicaEnds, Shard};
@@ -41,6 +41,8 @@ pub(super) struct Brokers {
     pub(super) tampered: Cell<Option<usize>>,
     /// Administrators' requests that have not completed.
     pub(super) requests_in_flight: Cell<usize>,
+    /// Notified when EndTxn has succeeded. The coordinator is writing the markers at that moment.
+    pub(super) transaction_ended: Signal,
     is_traced: bool,
 }
 
@@ -60,6 +62,7 @@ impl Brokers {
             story: RefCell::default(),
             tampered: Cell::new(None),
             requests_in_flight: Cell::new(0),
+            transaction_ended: Signal::new(),
             is_traced,
         }
     }

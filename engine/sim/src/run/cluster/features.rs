@@ -24,6 +24,8 @@ pub enum Feature {
     Reassignment,
     /// Preferred leader elections
     Elections,
+    /// A follower is elected just after losing its link to the leader, often while transaction markers are in flight
+    Divergence,
     /// Topics switch between durable and relaxed mode
     Durability,
     /// Sequence numbers, producer epochs and 32-bit millisecond counters start near overflow
@@ -68,7 +70,14 @@ impl Feature {
 
     /// Whether the feature needs at least three brokers.
     pub(super) fn needs_quorum(self) -> bool {
-        matches!(self, Feature::Growth | Feature::UncleanElection | Feature::Corruption | Feature::Rollback)
+        matches!(
+            self,
+            Feature::Divergence
+                | Feature::Growth
+                | Feature::UncleanElection
+                | Feature::Corruption
+                | Feature::Rollback
+        )
     }
 }
 

@@ -62,6 +62,8 @@ pub enum Act {
     Reassign { draw: u64 },
     /// Preferred elections pass a partition's leadership from replica to replica.
     RotateLeader { draw: u64 },
+    /// A follower is cut off from its leader and then elected, so that the other replicas must truncate.
+    Diverge { draw: u64 },
     /// A topic's `flush.messages` changes.
     SetDurability { flush_messages: u64, draw: u64 },
     /// A group member leaves and joins again.
@@ -301,7 +303,8 @@ impl Plan {
             (Feature::DeleteRecords, 5, Act::Delete { draw }),
             (Feature::Groups, 2, Act::Rejoin { member: random.index(MEMBERS) }),
             (Feature::Reassignment, 8, Act::Reassign { draw }),
-            (Feature::Elections, 8, Act::RotateLeader { draw }),
+            (Feature::Elections, 6, Act::RotateLeader { draw }),
+            (Feature::Divergence, 4, Act::Diverge { draw }),
             (Feature::Durability, 8, Act::SetDurability { flush_messages, draw }),
             (Feature::Crashes, 9, Act::Stop { broker, how: crash, down_ms }),
             (Feature::Crashes, 3, Act::Stop { broker, how: crash, down_ms: restart_ms }),

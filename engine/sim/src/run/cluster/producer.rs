@@ -39,7 +39,7 @@ const LONG_BYTES: u64 = 9_000;
 
 pub(super) struct Producer {
     number: usize,
-    partition: Rc<Partition>,
+    pub(super) partition: Rc<Partition>,
     acks: i16,
     is_idempotent: bool,
     first_sequence: i32,
@@ -185,6 +185,10 @@ impl Producer {
         let mut asked = Vec::new();
         for batch in batches {
             self.ask_for(&mut connection, batch, random.within(1..TIMEOUT_MS) as i32);
+            // A leader that never saw sequence 0 recognises only the last five batches, and unanswered ones count among them.
+            if self.first_sequence != 0 {
+                self.taken.borrow_mut().insert(self.relative_sequence(batch));
+            }
             asked.push((batch, connection.correlation()));
         }
         let (mut done, mut is_refused) = (Vec::new(), goes_on);
@@ -227,13 +231,17 @@ impl Producer {
         connection.send(VERSION, &request);
     }
 
+    fn relative_sequence(&self, batch: &[u8]) -> i32 {
+        let sequence = BatchHeader::peek(batch).map_or(-1, BatchHeader::base_sequence);
+        sequence.wrapping_sub(self.first_sequence) & i32::MAX
+    }
+
     fn told(&self, brokers: &Brokers, body: &[u8], batch: &[u8], is_refused: bool) -> Result<Told, String> {
         let response =
             produce::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
         let topic = response.responses.iter().next().ok_or("an answer without its topic")?;
         let told = topic.partition_responses.iter().next().ok_or("an answer without its partition")?;
-        let sequence = BatchHeader::peek(batch).map_or(-1, BatchHeader::base_sequence);
-        let sequence = sequence.wrapping_sub(self.first_sequence) & i32::MAX;
+        let sequence = self.relative_sequence(batch);
         if told.error_code == ErrorCode::None {
             self.taken.borrow_mut().insert(sequence);
         }

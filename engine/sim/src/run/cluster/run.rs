@@ -12,7 +12,7 @@ use super::features::Feature;
 use super::ledger::Partition;
 use super::look::{check_rest, check_shown, note_losses};
 use super::machines::Machines;
-use super::mover::{reassign, rotate_leader};
+use super::mover::{diverge, reassign, rotate_leader};
 use super::plan::{Act, Exchange, Plan, Ruin, Shutdown, Tampering};
 use super::workload::Workload;
 use crate::random::Random;
@@ -123,6 +123,7 @@ impl Run<'_> {
         let plan = self.plan;
         self.heal();
         self.until("the cluster did not recover", |run| {
+            run.check_requests_completed()?;
             run.check_created(run.workload.partitions())?;
             run.check_voters()
         })?;
@@ -241,6 +242,21 @@ impl Run<'_> {
                 });
             }
             Act::RotateLeader { draw } => self.administer(draw, Workload::draw_partition, rotate_leader),
+            Act::Diverge { draw } => {
+                let (net, transacts) = (self.universe.net().clone(), plan.has(Feature::Transactions));
+                self.administer(
+                    draw,
+                    Workload::draw_busy_partition,
+                    async move |brokers, partition, random| {
+                        if transacts {
+                            workload.send(0, 1);
+                            brokers.limited(brokers.transaction_ended.wait()).await;
+                        }
+                        workload.send_everywhere(1);
+                        diverge(brokers, &net, partition, random).await
+                    },
+                );
+            }
             Act::SetDurability { flush_messages, draw } => {
                 self.administer(
                     draw,
@@ -392,6 +408,7 @@ impl Run<'_> {
 
     fn until_metadata_is_replicated(&mut self) -> Finding {
         self.until("the cluster did not recover", |run| {
+            run.check_requests_completed()?;
             run.check_serving(0..run.brokers.count)?;
             run.check_voters()?;
             let newest = run.brokers.newest().map(|image| image.position());
@@ -407,9 +424,6 @@ impl Run<'_> {
         self.pass(POLL_INTERVAL)?;
         self.until("not at rest", |run| {
             run.check_serving((0..run.brokers.count).filter(|broker| Some(*broker) != absent))?;
-            if run.brokers.requests_in_flight.get() > 0 {
-                return Err("an administrator's request is in flight".to_owned());
-            }
             run.workload
                 .partitions()
                 .try_for_each(|partition| check_rest(&run.brokers, partition, absent))?;
@@ -420,6 +434,13 @@ impl Run<'_> {
     fn check_serving(&self, mut brokers: impl Iterator<Item = usize>) -> Finding {
         let down = brokers.find(|broker| !self.brokers.serves(*broker));
         down.map_or(Ok(()), |broker| Err(format!("broker {} does not serve", id(broker).0)))
+    }
+
+    fn check_requests_completed(&self) -> Finding {
+        match self.brokers.requests_in_flight.get() {
+            0 => Ok(()),
+            count => Err(format!("{count} administrative requests are in flight")),
+        }
     }
 
     fn check_created<'p>(&self, mut partitions: impl Iterator<Item = &'p Rc<Partition>>) -> Finding {

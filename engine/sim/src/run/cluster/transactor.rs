@@ -182,6 +182,9 @@ impl Transactor {
         let committed = is_whole && random.index(ABORTS) > 0;
         self.history.end(txn, if committed { Fate::Unsure } else { Fate::Aborted });
         let ended = self.end(brokers, &producer, committed, random).await?;
+        if ended.is_some() {
+            brokers.transaction_ended.notify();
+        }
         if committed && ended.is_some() {
             self.history.end(txn, Fate::Committed);
             brokers.story.borrow_mut().transactions += 1;

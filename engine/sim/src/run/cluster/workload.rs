@@ -129,6 +129,14 @@ impl Workload {
         self.internal[random.index(self.internal.len())].clone()
     }
 
+    /// Draws a partition that is being written, mostly a keyed one.
+    pub(super) fn draw_busy_partition(&self, random: &mut Random) -> Rc<Partition> {
+        if self.keyed.is_empty() || random.index(4) == 0 {
+            return self.producers[0].partition.clone();
+        }
+        self.keyed[random.index(self.keyed.len())].clone()
+    }
+
     /// Gives work to one producer and to the clients of the keyed topic.
     pub(super) fn send(&self, producer: usize, batches: u64) {
         self.producers[producer].ask(batches);
