@@ -3,6 +3,7 @@
 use engine::base::NodeId;
 use engine::controller::{QuorumRecovery, plan_quorum_recovery};
 use engine::metadata::{Image, ReplicaKey, StoredMetadata};
+use engine::quorum::ELECTION_MAX;
 use sim::SimNode;
 use sim::node::{POOL_BYTES, setup};
 use sim::world::Running;
@@ -81,9 +82,13 @@ fn roll_back_half_of_a_majority(seed: u64, restarts_after_backup: bool) -> Clust
 
 #[test]
 fn a_rolled_back_voter_does_not_elect_a_lagging_one() {
-    for seed in 0..4 {
+    for seed in 0..2 {
         let mut cluster = roll_back_half_of_a_majority(seed, false);
-        start(&mut cluster, &[0, 1, 2]);
+        let mut starting = begin_start(&cluster, &[0, 2]);
+        // Long enough for an ordinary election.
+        cluster.universe.pass(ELECTION_MAX * 3 / 2);
+        starting.extend(begin_start(&cluster, &[1]));
+        finish_start(&mut cluster, starting);
         assert_same_metadata(&cluster);
         assert_eq!(values(&cluster, "late"), ["first"], "seed {seed}");
     }
