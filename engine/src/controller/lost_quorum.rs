@@ -45,7 +45,7 @@ pub struct QuorumRecovery {
     pub last: Position,
     /// The brokers whose data is given up.
     pub lost: BTreeSet<NodeId>,
-    /// The number of partitions with a surviving in-sync replica.
+    /// The number of partitions with a survivor in the ISR or ELR.
     pub in_sync: usize,
     /// Partitions whose surviving replicas were all out of sync, as `topic/partition`.
     pub out_of_sync: Vec<String>,
@@ -110,6 +110,7 @@ pub fn plan_quorum_recovery(
 }
 
 /// The best replica that a partition has left.
+#[derive(PartialEq, Eq, Debug)]
 enum Surviving {
     InSync,
     OutOfSync,
@@ -128,7 +129,7 @@ fn recover_partition(
     let surviving = |nodes: &[NodeId]| -> Vec<NodeId> {
         nodes.iter().copied().filter(|node| !lost.contains(node)).collect()
     };
-    let (replicas, in_sync) = (surviving(&state.replicas), surviving(&state.isr));
+    let (replicas, in_sync) = (surviving(&state.replicas), surviving(&Vec::from_iter(state.eligible())));
     if replicas.is_empty() {
         return Ok(Surviving::NoReplica);
     }
@@ -138,7 +139,8 @@ fn recover_partition(
     }
     let (candidates, best) =
         if in_sync.is_empty() { (replicas, Surviving::OutOfSync) } else { (in_sync, Surviving::InSync) };
-    state.isr = candidates;
+    state.last_known_elr.retain(|node| !lost.contains(node) && !candidates.contains(node));
+    (state.isr, state.elr) = (candidates, Vec::new());
     Ok(best)
 }
 
@@ -153,6 +155,7 @@ pub fn read_only_image(image: &Image, own: NodeId) -> Image {
             state.leader = state.replicas.contains(&own).then_some(own);
             if state.leader.is_some() {
                 (state.replicas, state.isr, state.reassignment) = (vec![own], vec![own], None);
+                (state.elr, state.last_known_elr) = (Vec::new(), Vec::new());
             }
             true
         }
@@ -166,4 +169,24 @@ fn rebuild(records: &[MetadataRecord], position: Position) -> Image {
     records.iter().try_for_each(|record| image.apply(record)).expect("the records come from a valid image");
     image.advance(position);
     image
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::CoreId;
+
+    #[test]
+    fn only_survivors_remain_candidates_and_eligible_ones_come_first() {
+        let nodes = |ids: &[i32]| -> Vec<NodeId> { ids.iter().copied().map(NodeId).collect() };
+        for (elr, candidates, best) in
+            [(&[2, 3][..], &[3][..], Surviving::InSync), (&[2], &[3, 4], Surviving::OutOfSync)]
+        {
+            let mut state = PartitionState::new(nodes(&[1, 2, 3, 4, 5]), CoreId(0));
+            (state.isr, state.elr, state.last_known_elr) = (nodes(&[1]), nodes(elr), nodes(&[5]));
+            assert_eq!(recover_partition(&mut state, &[1, 2, 5].map(NodeId).into(), EPOCH_GAP), Ok(best));
+            assert_eq!(state.isr, nodes(candidates));
+            assert!(!state.holds_high_watermark());
+        }
+    }
 }
