@@ -368,7 +368,7 @@ fn an_override_replaces_the_connection_limit_of_its_address() {
     let broker = Broker::start(&["max.connections.per.ip=1", &format!("{OVERRIDES}=localhost:9")]);
     let [_first, mut client] = [broker.client(), broker.client()];
     assert_eq!(set(&mut client, THIS, "max.connections.per.ip", "9").0, ErrorCode::None);
-    assert_eq!(set(&mut client, THIS, OVERRIDES, "host.example:0").0, ErrorCode::InvalidConfig);
+    assert_eq!(set(&mut client, THIS, OVERRIDES, "host.example:0").0, ErrorCode::InvalidRequest);
     assert_eq!(set(&mut client, THIS, OVERRIDES, "host.example:99,[::1]:5,127.0.0.1:0").0, ErrorCode::None);
     assert!(broker.client().is_closed());
 }
