@@ -8,7 +8,7 @@ use std::time::Duration;
 use engine::io::{BLOCK, FileName};
 use engine::node::OFFSETS_TOPIC;
 use sim::{Corruption, DiskSnapshot, World};
-use wire::{ErrorCode, Message, Reader, list_offsets};
+use wire::{ErrorCode, List, Message, Reader, fetch, list_offsets};
 
 use self::fixture::{
     STEP, TOPIC, await_isr, cluster, commit_offset, committed_offset, elect_preferred, eventually, flip_bit,
@@ -281,6 +281,26 @@ fn a_replica_is_rebuilt_if_its_peers_compacted_the_corrupt_range() {
         cluster.start_all();
         assert_compacted_replicas_heal(&cluster);
     }
+}
+
+/// OFFSET_OUT_OF_RANGE would make the consumer apply `auto.offset.reset`.
+#[test]
+fn a_fetch_that_waits_on_a_discarded_log_is_sent_to_the_new_leader() {
+    let (cluster, victim, _) = compacted_past_corruption(3, true);
+    assert_eq!(read_replica(&cluster, victim, 0..=5), None);
+    let error = cluster.ask(victim, async |connection| {
+        let partitions =
+            [fetch::Partition { fetch_offset: 6, partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = [fetch::Topic { topic: TOPIC, partitions: List::of(&partitions), ..Default::default() }];
+        let (max_bytes, topics) = (1 << 20, List::of(&topics));
+        let request =
+            fetch::Request { max_wait_ms: 20_000, min_bytes: 1, max_bytes, topics, ..Default::default() };
+        let body = connection.call(VERSION, &request).await.unwrap();
+        let response = fetch::Response::decode(VERSION, &mut Reader::new(&body)).unwrap();
+        let topic = response.responses.iter().next().unwrap();
+        topic.partitions.iter().next().unwrap().error_code
+    });
+    assert_eq!(error, ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]

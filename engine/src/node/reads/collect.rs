@@ -106,6 +106,21 @@ impl<R: Runtime> Core<R> {
         found.into_iter().map(|read| read.expect("each was read")).collect()
     }
 
+    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their offset on the original.
+    fn consumer_error(&self, want: &ReadWant, error: FetchError) -> FetchError {
+        match error {
+            FetchError::Fenced(range) if self.expects_repair(want.key, &range) => {
+                FetchError::Repairing(range)
+            }
+            FetchError::OutOfRange(bounds)
+                if want.from >= bounds.log_start && self.may_lack_log_end(want.key) =>
+            {
+                FetchError::Moved
+            }
+            error => error,
+        }
+    }
+
     /// What is in memory; `None` where the disk must be asked.
     async fn collect_hot(
         &self,
@@ -118,7 +133,7 @@ impl<R: Runtime> Core<R> {
         let (limits, give) = ((want.bytes_max, whole), |slice| slices.push(slice));
         let (bounds, bytes, aborted) =
             match self.shard.read_hot(want.isolation, want.key, want.from, limits, give) {
-                Err(error) => return Some(Err(error)),
+                Err(error) => return Some(Err(self.consumer_error(want, error))),
                 Ok((Hot::Cold(_), _)) => return None,
                 Ok((Hot::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
             };
@@ -161,10 +176,7 @@ impl<R: Runtime> Core<R> {
                 Ok(fetched) => fetched,
                 // The next fetch begins there, and is told.
                 Err(_) if !copies.is_empty() => break,
-                Err(FetchError::Fenced(range)) if self.expects_repair(want.key, &range) => {
-                    return Err(FetchError::Repairing(range));
-                }
-                Err(error) => return Err(error),
+                Err(error) => return Err(self.consumer_error(want, error)),
             };
             // The last read may have seen more than the first: the answer says how far all of it goes.
             let bounds = *bounds.insert(fetched.bounds);

@@ -43,7 +43,14 @@ impl<R: Runtime> Core<R> {
             Err(FetchError::OutOfRange(bounds)) => place.from >= bounds.log_start,
             Err(_) => false,
         };
-        if is_ahead && self.may_be_replaced(place.key) { Err(FetchError::Moved) } else { glance }
+        if is_ahead && self.may_lack_log_end(place.key) { Err(FetchError::Moved) } else { glance }
+    }
+
+    /// Whether an offset beyond this log may be valid on another broker. A fetch that began on the leader can still be waiting
+    /// when this replica has become a follower and discarded its log.
+    pub(in crate::node) fn may_lack_log_end(&self, key: PartitionKey) -> bool {
+        let is_follower = self.shard.leader_epoch(key).is_some_and(|epoch| self.shard.follows(key, epoch));
+        is_follower || self.may_be_replaced(key)
     }
 
     /// [`Shard::epoch_end`](crate::shard::Shard::epoch_end) for a consumer.
