@@ -40,6 +40,8 @@ pub struct BrokerSettings {
     given: BTreeMap<&'static str, Vec<Given>>,
     /// Names that were set while brokers ran and that nobody knows here: for a plug-in or for the next version.
     unknown: BTreeMap<String, Origin>,
+    /// This machine's host name; empty if unknown.
+    host_name: String,
     /// What listeners want of their clients, and who may do what.
     pub security: Arc<SecuritySettings>,
     /// `node.id`.
@@ -128,6 +130,14 @@ impl BrokerSettings {
     /// The first setting that is unknown or refused, a topic default that no topic could have
     /// included.
     pub fn parse(layers: &[Layer]) -> Result<BrokerSettings, ConfigError> {
+        BrokerSettings::parse_on_host(layers, "")
+    }
+
+    /// As [`BrokerSettings::parse`], and recognises this machine's `host_name` among the bootstrap servers.
+    ///
+    /// # Errors
+    /// As [`BrokerSettings::parse`].
+    pub fn parse_on_host(layers: &[Layer], host_name: &str) -> Result<BrokerSettings, ConfigError> {
         let mut given: BTreeMap<&'static str, Vec<Given>> = BTreeMap::new();
         let mut of_listeners = BTreeMap::new();
         for layer in layers {
@@ -149,7 +159,7 @@ impl BrokerSettings {
                 given.entry(name).or_default().insert(0, Given { value, origin: layer.origin });
             }
         }
-        BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None)
+        BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None, host_name)
     }
 
     /// These settings with others above them that were altered while brokers ran: for all
@@ -179,8 +189,13 @@ impl BrokerSettings {
         }
         given.retain(|_, list| !list.is_empty());
         // Nothing of security is altered while a broker runs, and its patterns take long to compile.
-        let mut settings =
-            BrokerSettings::resolve(given, unknown, &BTreeMap::new(), Some(self.security.clone()))?;
+        let mut settings = BrokerSettings::resolve(
+            given,
+            unknown,
+            &BTreeMap::new(),
+            Some(self.security.clone()),
+            &self.host_name,
+        )?;
         settings.connections_per_listener = self.connections_per_listener.with_dynamic(all, this);
         Ok(settings)
     }
@@ -350,6 +365,7 @@ impl BrokerSettings {
         unknown: BTreeMap<String, Origin>,
         of_listeners: &BTreeMap<String, String>,
         security: Option<Arc<SecuritySettings>>,
+        host_name: &str,
     ) -> Result<BrokerSettings, ConfigError> {
         for list in given.values_mut() {
             // The sort is stable, so resolving again with dynamic settings keeps the order within an origin.
@@ -386,6 +402,7 @@ impl BrokerSettings {
         };
         let peers = peers::parse(&PeerSources {
             node_id,
+            host_name,
             listen: text(peers::LISTEN).unwrap_or_default(),
             voters: text(peers::VOTERS).unwrap_or_default(),
             bootstrap: text(peers::BOOTSTRAP).unwrap_or_default(),
@@ -510,6 +527,7 @@ impl BrokerSettings {
             security,
             given,
             unknown,
+            host_name: host_name.to_owned(),
         };
         topic::parse(&BTreeMap::new(), &settings)?;
         if settings.peers.is_some() {

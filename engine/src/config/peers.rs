@@ -37,6 +37,7 @@ pub struct PeerSettings {
 /// The settings from which [`PeerSettings`] are derived.
 pub(super) struct PeerSources<'a> {
     pub(super) node_id: NodeId,
+    pub(super) host_name: &'a str,
     pub(super) listen: &'a str,
     pub(super) voters: &'a str,
     pub(super) bootstrap: &'a str,
@@ -59,9 +60,10 @@ impl PeerSources<'_> {
         let has_host = |at: &Listener| at.host.eq_ignore_ascii_case(&server.host);
         let mut own =
             self.controller.iter().chain(&self.advertised_controller).filter(|own| own.port == server.port);
-        own.any(|own| {
-            has_host(own) || is_local(own) && (is_local(&server) || self.advertised.iter().any(has_host))
-        })
+        let is_this_machine = is_local(&server)
+            || server.host.eq_ignore_ascii_case(self.host_name)
+            || self.advertised.iter().any(has_host);
+        own.any(|own| has_host(own) || is_local(own) && is_this_machine)
     }
 
     /// The name and value of a setting that names another node.
@@ -97,9 +99,13 @@ impl PeerSources<'_> {
             "brokers must authenticate each other {when}: set {SECRET} to the same long random text on all of them, or give them \
              certificates (`ringlog cluster certs`)"
         );
-        Err(match self.listen {
-            "" => ConfigError::new("listeners", &listen.to_string(), reason),
-            value => ConfigError::new(LISTEN, value, reason),
+        Err(match self.naming_others().filter(|_| self.listen.is_empty()) {
+            Some((name, value)) => {
+                let reason =
+                    format!("it names other nodes, and {reason}. To run standalone, remove the setting");
+                ConfigError::new(name, value, reason)
+            }
+            None => ConfigError::new(LISTEN, self.listen, reason),
         })
     }
 }

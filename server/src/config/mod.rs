@@ -139,10 +139,12 @@ impl Config {
         layers.push(Layer { origin: Origin::Flag, values: named(sources.flags.clone()) });
         providers::resolve(&mut layers, &sources.env)?;
         layers.iter_mut().for_each(|layer| at_home(&mut layer.values, &sources.env));
-        let broker = BrokerSettings::parse(&layers).map_err(|error| match &jaas.read_error {
-            Some(cause) if error.name == jaas_file::SETTING => Refused(format!("{cause}; {error}")),
-            _ => Refused(error.to_string()),
-        })?;
+        let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let broker =
+            BrokerSettings::parse_on_host(&layers, &host_name).map_err(|error| match &jaas.read_error {
+                Some(cause) if error.name == jaas_file::SETTING => Refused(format!("{cause}; {error}")),
+                _ => Refused(error.to_string()),
+            })?;
         zookeeper::check(&broker, &unknown, &sources.env).map_err(|reason| Refused(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
         let mut config = Config::resolve(broker, &unknown)?;

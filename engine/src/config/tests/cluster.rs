@@ -38,6 +38,20 @@ fn a_quorum_of_only_this_broker_is_standalone() {
 }
 
 #[test]
+fn the_host_name_identifies_this_broker_among_the_bootstrap_servers() {
+    let values = map(&[
+        ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+        (BOOTSTRAP, "one:9093"),
+    ]);
+    let layers = [Layer { origin: Origin::File, values }];
+    let settings = BrokerSettings::parse_on_host(&layers, "one").unwrap();
+    assert_eq!(settings.with_dynamic(&map(&[]), &map(&[])).unwrap().peers, None);
+    let error = BrokerSettings::parse_on_host(&layers, "two").unwrap_err();
+    assert!(error.name == BOOTSTRAP && error.reason.contains("standalone"), "{error}");
+}
+
+#[test]
 fn naming_other_nodes_without_a_port_for_them_is_refused() {
     for quorum in [(VOTERS, "100@controller:9093"), (BOOTSTRAP, "controller:9093")] {
         let error = kraft(&[quorum, ("listeners", "PLAINTEXT://:9092")]).unwrap_err();
