@@ -1,6 +1,7 @@
 //! What every core knows of the process that it is part of.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use uuid::Uuid;
 
@@ -11,7 +12,7 @@ use crate::node::clients::Clients;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::standing::Standing;
 
-/// What every core knows of the process: unchanging, but for its `slots` and `standing`.
+/// What every core knows of the process: unchanging, but for its `slots`, `is_unreachable` and `standing`.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
@@ -36,6 +37,8 @@ pub struct Node {
     pub cores: u16,
     /// How many connections each of them serves.
     pub slots: ConnectionSlots,
+    /// Most voters are running but cannot connect to this broker, so it presents itself to clients as fenced.
+    pub is_unreachable: AtomicBool,
     /// Nothing is taken: see `server.read_only`.
     pub read_only: bool,
     /// What it knows clients by.

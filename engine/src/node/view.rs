@@ -12,6 +12,8 @@
 //! The ids of cores are never stored, and begin above every `node.id` that is allowed. Whoever comes with one
 //! means this broker: its settings and log directories are told under either.
 
+use std::sync::atomic::Ordering;
+
 use super::process::{CoreDirect, Node};
 use crate::base::{CoreId, NodeId};
 use crate::metadata::{Image, Partition};
@@ -77,10 +79,15 @@ impl View<'_> {
         self.nodes_that(image, false)
     }
 
+    fn is_unreachable(&self, id: NodeId) -> bool {
+        id == self.node.id && self.node.is_unreachable.load(Ordering::Relaxed)
+    }
+
     fn nodes_that(&self, image: &Image, are_live: bool) -> Vec<NodeAddress> {
         let ours = &self.node.advertised[self.listener];
         let mut out = Vec::with_capacity(image.brokers().len());
-        for (id, broker) in image.brokers().filter(|(id, _)| image.is_live(*id) == are_live) {
+        let is_live = |id: NodeId| image.is_live(id) && !self.is_unreachable(id);
+        for (id, broker) in image.brokers().filter(|(id, _)| is_live(*id) == are_live) {
             let mut add = |id, host: &str, port| {
                 out.push(NodeAddress { id, host: host.to_owned(), port, rack: broker.rack.clone() });
             };
@@ -130,7 +137,10 @@ impl View<'_> {
     /// The id of a partition's leader; −1 if it has none.
     #[must_use]
     pub fn leader(&self, partition: &Partition) -> i32 {
-        partition.leader.map_or(-1, |leader| self.replica(partition, leader))
+        partition
+            .leader
+            .filter(|leader| !self.is_unreachable(*leader))
+            .map_or(-1, |leader| self.replica(partition, leader))
     }
 
     /// The ids of some of a partition's replicas.

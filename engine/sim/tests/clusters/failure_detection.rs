@@ -85,6 +85,11 @@ fn a_broker_that_accepts_no_connections_is_fenced_until_it_does() {
         let (leaders, brokers) = cluster.leaders(other, "orders");
         assert!(!brokers.contains(&id(closed)), "machine {closed} is not fenced");
         assert!(leaders.iter().all(|leader| brokers.contains(leader)), "{leaders:?} of {brokers:?}");
+        let (leaders, brokers) = cluster.leaders(closed, "orders");
+        assert!(
+            !leaders.contains(&id(closed)) && !brokers.contains(&id(closed)),
+            "machine {closed} keeps its clients"
+        );
         cluster.universe.net().close_port(closed, false);
         cluster.universe.pass(WHOLE);
         assert_eq!((cluster.in_sync("orders"), writable_partitions(&cluster)), (3, 3), "machine {closed}");

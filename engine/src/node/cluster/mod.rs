@@ -19,6 +19,7 @@
 //! | `log_query`, `log_report` | how replicas report their logs for an election |
 //! | `upgrade` | when the metadata version rises |
 //! | `unclean` | a replica that is not in sync leads where nobody else can, if that is allowed or asked for |
+//! | `reachability` | a broker notices that the voters cannot connect to it |
 //! | `ailing` | a broker that cannot write says so |
 //!
 //! A broker that is alone is a quorum of one, and goes through the same files but for the jobs.
@@ -37,6 +38,7 @@ pub(in crate::node) mod news;
 mod observe;
 pub(crate) mod presence;
 pub(crate) mod propose;
+mod reachability;
 mod reconnects;
 mod unclean;
 mod upgrade;

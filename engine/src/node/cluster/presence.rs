@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::ailing::SAID_EVERY;
 use super::changed::Cause;
+use super::reachability::watch_reachability;
 use super::word::Word;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use crate::controller::{Life, ends_life, fence_records, prefer_records, register_records};
@@ -81,6 +82,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.clone().watch_brokers()),
             self.runtime.start(self.clone().watch_unled()),
             self.runtime.start(self.clone().tell_ailments()),
+            self.runtime.start(watch_reachability(self.clone())),
             self.runtime.start(self.clone().tend_moves()),
             self.runtime.start(self.clone().give_up_unwritable()),
         ]

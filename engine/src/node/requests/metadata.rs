@@ -237,7 +237,7 @@ fn too_early(asked: &RequestTopic<'_>) -> Topic<'static> {
 fn found(catalog: &Catalog, entry: &TopicEntry, view: View<'_>, operations: i32) -> Topic<'static> {
     let partitions = entry.topic.keyed().map(|(key, state)| Partition {
         partition_index: key.index,
-        error_code: if state.leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
+        error_code: if view.leader(state) >= 0 { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
         leader_id: view.leader(state),
         leader_epoch: state.leader_epoch.0,
         replica_nodes: view.replicas(state, &state.replicas),

@@ -98,6 +98,7 @@ pub async fn boot<D: Disk>(
         direct: setup.direct.clone(),
         settings: setup.settings.clone(),
         cores: setup.cores,
+        is_unreachable: false.into(),
         slots: ConnectionSlots::new(setup.cores),
         read_only: setup.read_only,
         clients: setup.clients.clone(),
