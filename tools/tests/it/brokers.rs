@@ -354,7 +354,7 @@ fn a_partition_whose_only_replica_in_sync_is_gone_goes_on_with_what_is_left_if_t
     // Whoever had everything comes back, and has what the others have.
     brokers[has_all - 1].start_again();
     until("both are in sync", || describe()["isr"].as_array().map(Vec::len) == Some(2));
-    brokers[has_all - 1].until_said(r#"they are lost topic="orders" partition=0 records=1"#, 1);
+    brokers[has_all - 1].until_said(r#"they are lost","topic":"orders","partition":0,"records":1,"#, 1);
     brokers[has_some - 1].kill();
     // Nobody has noticed yet: who reads now is sent to the dead broker first.
     assert_eq!(ringlog(&all, "consume -t orders --exit", ""), "kept\nnew\n");

@@ -12,7 +12,7 @@ use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
 use crate::node::cluster::changed::Cause;
 use crate::node::core::Core;
-use crate::replica::{Copy, Manner, MissingRecords};
+use crate::replica::{Copy, Manner, MissingRecords, Tombstones};
 use crate::shard::ReplicaEnds;
 
 /// A partition, the epoch under which this broker leads it, and what a follower reported.
@@ -31,8 +31,9 @@ impl<R: Runtime> Core<R> {
             // The logs diverge somewhere below the leader's log start.
             return (from < committed).then_some(Offset::ZERO);
         }
-        // Replicas of a compacted log can disagree on where an epoch begins. The leader then has the records, and resends them.
-        let is_resent = from.min(copy.high_watermark) >= committed;
+        let is_compacted =
+            self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.settings.cleanup.compacts());
+        let is_resent = is_resent(copy, committed, is_compacted);
         let to = self.shard.agreed_end(key, before, from).min(from);
         (to < committed && !is_resent).then_some(to)
     }
@@ -113,6 +114,16 @@ impl<R: Runtime> Core<R> {
     }
 }
 
+/// Whether the logs only seem to diverge below `committed`, so that the leader has the truncated records and resends them.
+///
+/// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap with the
+/// epoch before it, and a gap at the log start with the epoch after it.
+fn is_resent(copy: &Copy, committed: Offset, is_compacted: bool) -> bool {
+    let may_start_with_gap =
+        is_compacted && copy.from <= copy.log_start && copy.tombstones != Tombstones::Complete;
+    copy.high_watermark >= committed && (copy.from >= committed || may_start_with_gap)
+}
+
 fn resolution(catalog: &Catalog, &(key, epoch, missing): &ShortLog) -> Option<MetadataRecord> {
     if !missing.is_overwritten {
         return resign_record(catalog.image(), key, epoch, missing.follower);
@@ -121,4 +132,35 @@ fn resolution(catalog: &Catalog, &(key, epoch, missing): &ShortLog) -> Option<Me
     // A relaxed topic accepts the loss of unflushed records when its whole ISR loses power.
     accept_loss_record(catalog.image(), key, epoch)
         .filter(|_| settings.elects_unclean || settings.is_relaxed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn epochs_that_compaction_removed_are_not_taken_for_lost_records() {
+        for (from, high_watermark, tombstones, is_compacted, expected) in [
+            (0, 80, Tombstones::MayBeMissing, true, true),
+            (20, 80, Tombstones::MayBeMissing, true, true),
+            (0, 10, Tombstones::MayBeMissing, true, false),
+            (10, 80, Tombstones::MayBeMissing, true, false),
+            (0, 80, Tombstones::Complete, true, false),
+            (0, 80, Tombstones::MayBeMissing, false, false),
+        ] {
+            let copy = Copy {
+                key: PartitionKey::default(),
+                epoch: LeaderEpoch(2),
+                turn: 0,
+                manner: Manner::Cut,
+                from: Offset(from),
+                before: LeaderEpoch(-1),
+                high_watermark: Offset(high_watermark),
+                log_start: Offset::ZERO,
+                tombstones,
+                records: bytes::Bytes::new(),
+            };
+            assert_eq!(is_resent(&copy, Offset(20), is_compacted), expected, "{copy:?}");
+        }
+    }
 }
