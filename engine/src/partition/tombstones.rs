@@ -5,10 +5,18 @@
 //! 1. A leader removes only what all its followers have, whether or not they are in the ISR.
 //! 2. That does not cover what the leader removed as a follower, or a follower that lost data. So a follower that finds offsets missing
 //!    where the leader may have removed some discards its log and copies it again. Rule 1 lets that copy finish.
+//!    The leader first verifies its own log, because the follower may hold the only intact copy of some records.
 //!
 //! Nothing here is persisted. After a restart every field has its most cautious value.
 
 use crate::base::{LeaderEpoch, Offset};
+
+/// The state of the check that a follower requests of the leader's log before it discards its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LeaderCheck {
+    Requested,
+    Passed,
+}
 
 /// What one replica knows about the removal of tombstones and transaction markers.
 #[derive(Clone, Copy, Debug)]
@@ -19,12 +27,19 @@ pub(crate) struct TombstoneGuard {
     replicated: (LeaderEpoch, Offset),
     /// The whole log was copied from the leader of this epoch.
     source: Option<LeaderEpoch>,
+    /// The check of the leader of this epoch. It is good for one truncation.
+    leader_check: Option<(LeaderEpoch, LeaderCheck)>,
 }
 
 impl TombstoneGuard {
     /// For a log that ends at `log_end` and whose history is unknown.
     pub(crate) fn new(log_end: Offset) -> TombstoneGuard {
-        TombstoneGuard { complete_from: log_end, replicated: (LeaderEpoch(-1), Offset::ZERO), source: None }
+        TombstoneGuard {
+            complete_from: log_end,
+            replicated: (LeaderEpoch(-1), Offset::ZERO),
+            source: None,
+            leader_check: None,
+        }
     }
 
     /// For the same log after a truncation or an adopted segment moved its end.
@@ -46,6 +61,14 @@ impl TombstoneGuard {
     /// Whether the whole log was copied from the leader of `epoch`.
     pub(crate) fn is_copied_from(&self, epoch: LeaderEpoch) -> bool {
         self.source == Some(epoch)
+    }
+
+    pub(crate) fn leader_check(&self, epoch: LeaderEpoch) -> Option<LeaderCheck> {
+        self.leader_check.filter(|(checked, _)| *checked == epoch).map(|(_, check)| check)
+    }
+
+    pub(crate) fn set_leader_check(&mut self, epoch: LeaderEpoch, check: LeaderCheck) {
+        self.leader_check = Some((epoch, check));
     }
 
     /// Tombstones or markers below `end` may be missing.

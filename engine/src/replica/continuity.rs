@@ -14,8 +14,6 @@ pub enum Continuity {
     RestartAt(Offset),
     /// Discards its log and asks for the leader's from the start.
     Rebuild,
-    /// Refuses it. The log needs a rebuild, but may hold the only intact copy of some records.
-    AwaitRepair,
 }
 
 impl Continuity {
@@ -36,11 +34,7 @@ impl Continuity {
             && !is_copied_from_leader()
             && !planted(Bug::KeepStaleReplica);
         // Any other overlap comes from an empty batch that fills a compacted range, or from an earlier leader's higher log start.
-        match copy.tombstones {
-            _ if !overlaps && !may_be_stale => Continuity::Append,
-            Tombstones::MayBeMissingInCorruptLog => Continuity::AwaitRepair,
-            Tombstones::Complete | Tombstones::MayBeMissing => Continuity::Rebuild,
-        }
+        if overlaps || may_be_stale { Continuity::Rebuild } else { Continuity::Append }
     }
 }
 
@@ -59,8 +53,8 @@ fn skips_offsets(copy: &Copy) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Continuity::{Append, AwaitRepair, Rebuild, RestartAt};
-    use super::Tombstones::{Complete, MayBeMissing, MayBeMissingInCorruptLog};
+    use super::Continuity::{Append, Rebuild, RestartAt};
+    use super::Tombstones::{Complete, MayBeMissing};
     use super::*;
     use crate::base::{LeaderEpoch, PartitionKey, TopicId};
     use crate::record::{BatchBuilder, Codec, gap_batch};
@@ -88,7 +82,6 @@ mod tests {
             (vec![gap(10, 11)], MayBeMissing, false, Rebuild),
             (vec![batch(11, 12)], MayBeMissing, true, Append),
             (vec![batch(11, 12)], Complete, false, Append),
-            (vec![batch(11, 12)], MayBeMissingInCorruptLog, false, AwaitRepair),
             (vec![batch(4, 12)], Complete, false, RestartAt(Offset(4))),
             (vec![gap(8, 12)], Complete, false, Rebuild),
         ];

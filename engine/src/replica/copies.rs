@@ -34,8 +34,6 @@ pub enum Tombstones {
     Complete = 0,
     /// They may have.
     MayBeMissing = 1,
-    /// They may have, and the leader's log is corrupt before the copy, so the follower must not discard its own.
-    MayBeMissingInCorruptLog = 2,
 }
 
 /// The position of [`Tombstones`] in the manner byte.
@@ -165,7 +163,6 @@ impl Copies {
                 tombstones: match manner >> TOMBSTONES_SHIFT {
                     0 => Tombstones::Complete,
                     1 => Tombstones::MayBeMissing,
-                    2 => Tombstones::MayBeMissingInCorruptLog,
                     _ => return Err(Malformed::Range),
                 },
                 manner: match manner & ((1 << TOMBSTONES_SHIFT) - 1) {
@@ -269,8 +266,7 @@ mod tests {
             high_watermark: Offset(60),
             log_start: Offset(10),
             tombstones: match manner {
-                Manner::Follow => Tombstones::MayBeMissing,
-                Manner::Closed(_) => Tombstones::MayBeMissingInCorruptLog,
+                Manner::Follow | Manner::Closed(_) => Tombstones::MayBeMissing,
                 _ => Tombstones::Complete,
             },
             records: Bytes::from_static(b"batches"),

@@ -20,15 +20,22 @@ const LATE: usize = 2;
 
 /// A cluster with a compacted topic, and a record and an open transaction on all its replicas.
 fn start() -> Cluster {
-    let cluster =
-        Cluster::found_with(1, (BROKERS, BROKERS), &[NO_VERIFICATION, ("log.cleaner.backoff.ms", "100")]);
+    start_on(&[0, 1, LATE])
+}
+
+fn start_on(replicas: &[usize]) -> Cluster {
+    let cluster = Cluster::found_with(
+        1,
+        (BROKERS, BROKERS),
+        &[NO_VERIFICATION, ("log.cleaner.backoff.ms", "100"), ("log.scrub.interval.ms", "86400000")],
+    );
     let configs = [
         ("cleanup.policy", "compact"),
         ("delete.retention.ms", "100"),
         ("min.cleanable.dirty.ratio", "0"),
         ROLL_SOON,
     ];
-    create(&cluster, TOPIC, &[0, 1, LATE], &configs);
+    create(&cluster, TOPIC, replicas, &configs);
     write(&cluster, &["deleted"], Some(b"value"));
     begin(&cluster, 0, "aborted");
     cluster
@@ -133,6 +140,31 @@ fn a_follower_that_missed_removed_tombstones_and_markers_is_rebuilt() {
         cluster.crash(LATE);
         check_replicas(&mut cluster, &["committed", "filler"]);
     }
+}
+
+#[test]
+fn a_follower_keeps_its_log_while_the_leader_has_undetected_corruption() {
+    let mut cluster = start_on(&[0, LATE]);
+    for key in ["only copy", "padding 1", "padding 2"] {
+        write(&cluster, &[key], Some(&[7; 10_000]));
+    }
+    stop(&mut cluster, LATE);
+    delete_and_abort(&cluster);
+    cluster.crash(0);
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(WHOLE);
+    let disk = cluster.universe.machine(0);
+    let segment = disk.file_names(|name| name.starts_with("topics/") && name.ends_with(".log")).remove(0);
+    disk.edit_file(&segment, |bytes| {
+        let at = bytes.windows(9).position(|window| window == b"only copy").expect("the key");
+        bytes[at] ^= 1;
+    });
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+    let (shard, key) = replica(&cluster, LATE, TOPIC);
+    let read = async move { shard.read_copy(key, Offset(2), 0).await.expect("readable") };
+    let batch = sim::joined(&cluster.universe.run_until(LATE, read).slices);
+    assert!(batch.windows(9).any(|window| window == b"only copy"), "the follower discarded the record");
 }
 
 #[test]

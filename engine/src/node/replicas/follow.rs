@@ -129,6 +129,9 @@ impl<R: Runtime> Core<R> {
             tracing::warn!(partition = %key, %error, "what has come of a leader's segment was not adopted");
             return REFUSED;
         }
+        if self.awaits_leader_check(copy) {
+            return REFUSED;
+        }
         if matches!(copy.manner, Manner::Cut | Manner::Anew) {
             if let Some(offset) = self.committed_divergence(copy) {
                 return (What::Ahead(offset), None);

@@ -43,7 +43,7 @@ impl<R: Runtime> Core<R> {
     }
 
     /// A lost message only delays the rebuild: the request is repeated while the replica is corrupt.
-    fn send_verification_message(&self, peer: Place, message: &Word) {
+    pub(super) fn send_verification_message(&self, peer: Place, message: &Word) {
         self.connect(peer);
         if self.peers.protocol_to(peer) >= Protocols::REPLICA_RECOVERY {
             let _ = self.peers.send_to(peer, message.encode());
@@ -92,6 +92,9 @@ impl<R: Runtime> Core<R> {
         response: VerifyLogResponse,
     ) {
         let VerifyLogRequest { key, epoch, .. } = response.request;
+        if response.condition == LogCondition::Intact {
+            self.note_intact(key, epoch, source);
+        }
         {
             let mut repairs = self.replicas.repairs.borrow_mut();
             repairs.record_response(source, &response);
