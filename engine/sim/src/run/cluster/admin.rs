@@ -79,7 +79,7 @@ pub(super) async fn create_first(
     let keyed = plan.keyed.map(|topic| (topic, settings(&topic)));
     let keyed = keyed.as_ref().map(|(topic, settings)| {
         // Partitions with the same leader receive their transaction markers in one request.
-        let (first, stride) = (random.index(plan.first), random.index(2));
+        let (first, stride) = (random.index(plan.first), usize::from(random.index(3) == 0));
         let replicas =
             |index| (0..topic.replicas as usize).map(|n| (first + index * stride + n) % plan.first).collect();
         let mut keyed = assigned(transactor::TOPIC, (0..topic.partitions as usize).map(replicas));
@@ -191,8 +191,8 @@ pub(super) async fn delete(
     const VERSION: i16 = 2;
     let Some((leader, _)) = brokers.leader(&partition.topic, partition.index, random) else { return Ok(()) };
     let Some(mut connection) = brokers.connect(leader, random) else { return Ok(()) };
-    // A third of the draws hit the limit, because deleting the whole log is a special case.
-    let offset = Offset(limit.min(random.within(0..limit as u64 * 3 / 2 + 1) as i64));
+    // A fifth of the draws hit the limit, because deleting the whole log is a special case.
+    let offset = Offset(limit.min(random.within(0..limit as u64 * 5 / 4 + 1) as i64));
     let deleted = partition.ledger.borrow().deleted;
     partition.ledger.borrow_mut().deleted = deleted.max(offset.0);
     brokers.trace(|| partition.told(&format!("DeleteRecords below {offset}")));

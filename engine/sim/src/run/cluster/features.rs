@@ -40,7 +40,7 @@ pub enum Feature {
     Outages,
     /// Clean restarts and rolling restarts
     Restarts,
-    /// Links between brokers are cut in one or both directions
+    /// Links between brokers are cut in one or both directions, or a broker's port refuses other brokers
     CutLinks,
     /// A broker is cut off from all other brokers
     Isolation,

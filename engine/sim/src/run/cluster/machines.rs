@@ -164,6 +164,7 @@ impl<'a> Machines<'a> {
     pub(super) fn heal(&mut self) {
         for from in 0..BROKERS {
             (0..BROKERS).filter(|to| *to != from).for_each(|to| self.universe.net().block(from, to, false));
+            self.universe.net().close_port(from, false);
             self.heal_disk(from);
         }
     }

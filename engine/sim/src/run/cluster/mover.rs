@@ -22,7 +22,7 @@ const ADMIN_TIMEOUT_MS: i32 = 2_500;
 const DIVERGENCE_MS_MAX: u64 = 200;
 
 /// The longest pause between two elections in one partition, ms.
-const ELECTION_PAUSE_MS_MAX: u64 = 1_000;
+const ELECTION_PAUSE_MS_MAX: u64 = 700;
 
 /// Moves a partition to a number of replicas within `counts`, chosen from the first `counts.end()` brokers.
 pub(super) async fn reassign(

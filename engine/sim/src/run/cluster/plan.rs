@@ -31,6 +31,9 @@ pub(super) const INTERNAL_PARTITIONS: i32 = 2;
 /// A `segment.ms` that closes many segments in one run.
 const SHORT_SEGMENT_MS: u64 = 300;
 
+/// Time for the elections of [`Act::Diverge`], before another act can restore its link.
+const DIVERGENCE_TIME: Duration = Duration::from_secs(1);
+
 const FLAKY_NETWORK: NetFaults = NetFaults {
     refused_ppm: 50_000,
     unheard_ppm: 50_000,
@@ -72,6 +75,8 @@ pub enum Act {
     Block { from: usize, to: usize },
     /// Two brokers do not hear each other any more; the third hears both.
     Part { a: usize, b: usize },
+    /// A broker can dial the others, but they cannot dial it.
+    ClosePort { broker: usize },
     /// No broker hears one of them, and it hears none.
     Isolate { broker: usize },
     /// All ways are open again, and all disks well.
@@ -272,6 +277,11 @@ impl Plan {
             Op { after: Duration::from_micros(random.within(0..ms * 1_000)), act }
         });
         let mut ops: Vec<Op<Act>> = ops.collect();
+        for at in 1..ops.len() {
+            if matches!(ops[at - 1].act, Act::Diverge { .. }) {
+                ops[at].after += DIVERGENCE_TIME;
+            }
+        }
         if self.has(Feature::Restarts) && random.coin() {
             // A rolling restart that does not wait for replicas to rejoin the ISR.
             let at = random.index(ops.len());
@@ -304,7 +314,7 @@ impl Plan {
             (Feature::Groups, 2, Act::Rejoin { member: random.index(MEMBERS) }),
             (Feature::Reassignment, 8, Act::Reassign { draw }),
             (Feature::Elections, 6, Act::RotateLeader { draw }),
-            (Feature::Divergence, 4, Act::Diverge { draw }),
+            (Feature::Divergence, 3, Act::Diverge { draw }),
             (Feature::Durability, 8, Act::SetDurability { flush_messages, draw }),
             (Feature::Crashes, 9, Act::Stop { broker, how: crash, down_ms }),
             (Feature::Crashes, 3, Act::Stop { broker, how: crash, down_ms: restart_ms }),
@@ -312,6 +322,7 @@ impl Plan {
             (Feature::Restarts, 3, Act::Stop { broker, how: Shutdown::Clean, down_ms }),
             (Feature::CutLinks, 3 * links, Act::Block { from: broker, to: other }),
             (Feature::CutLinks, 4 * links, Act::Part { a: broker, b: other }),
+            (Feature::CutLinks, links, Act::ClosePort { broker }),
             (Feature::Isolation, 6, Act::Isolate { broker }),
             (Feature::Pauses, 3, Act::Freeze { broker, ms: down_ms }),
             (Feature::DiskErrors, 2, Act::Ail { broker, eio_ppm: 30_000, late_ms: 0 }),

@@ -268,6 +268,7 @@ impl Run<'_> {
             }
             Act::Block { from, to } => self.universe.net().block(from, to, true),
             Act::Part { a, b } => self.machines.cut_link(a, b),
+            Act::ClosePort { broker } => self.universe.net().close_port(broker, true),
             Act::Isolate { broker } => self.machines.isolate(broker),
             Act::Heal => self.machines.heal(),
             Act::Freeze { broker, ms } => self.universe.freeze(broker, Duration::from_millis(ms)),

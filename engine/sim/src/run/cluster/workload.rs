@@ -116,8 +116,13 @@ impl Workload {
 
     /// Draws a plain or a keyed partition for an administrator's request.
     pub(super) fn draw_user_partition(&self, random: &mut Random) -> Rc<Partition> {
-        let class = if self.keyed.is_empty() || random.coin() { &self.plain } else { &self.keyed };
-        let candidates: Vec<_> = class.iter().filter(|partition| !partition.may_lose).collect();
+        if !self.keyed.is_empty() && random.coin() {
+            return self.keyed[random.index(self.keyed.len())].clone();
+        }
+        // Most draws go to partitions that have records.
+        let written = self.producers.iter().map(|producer| &producer.partition);
+        let any = &self.plain[random.index(self.plain.len())];
+        let candidates: Vec<_> = written.chain([any]).filter(|partition| !partition.may_lose).collect();
         candidates[random.index(candidates.len())].clone()
     }
 
