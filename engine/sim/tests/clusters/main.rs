@@ -11,6 +11,7 @@ mod follower_reads;
 mod identity;
 mod join;
 mod metadata_faults;
+mod planted_bugs;
 mod reassign;
 mod replication;
 mod short_logs;

@@ -12,7 +12,7 @@ use crate::txn_client::{
 };
 
 /// Reorders the replicas of partition 0 and elects the first one.
-fn elect_first(cluster: &Cluster, name: &'static str, machines: [usize; 3]) {
+pub(crate) fn elect_first(cluster: &Cluster, name: &'static str, machines: [usize; 3]) {
     cluster.ask(machines[0], async move |connection| {
         let partitions =
             vec![reassign::Partition { partition_index: 0, replicas: Some(machines.map(id).into()) }];

@@ -1,0 +1,166 @@
+//! Scripts for planted bugs that need precise timing. Each script runs without its bug and with it.
+
+#![cfg(debug_assertions)]
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use engine::base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, plant};
+use engine::controller::{IsrChange, isr_records};
+use engine::metadata::Image;
+use engine::replica::{Led, What};
+use wire::create_topics;
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
+use crate::transactions::elect_first;
+use crate::txn_client::{create, replica};
+
+const OBSERVER: usize = BROKERS;
+
+#[track_caller]
+fn holds_only_without(bug: Bug, script: impl Fn() -> bool) {
+    assert!(script(), "the script fails without {bug:?}");
+    plant(Some(bug));
+    let holds = script();
+    plant(None);
+    assert!(!holds, "the script does not detect {bug:?}");
+}
+
+fn image(cluster: &Cluster, machine: usize) -> Image {
+    cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone()
+}
+
+/// The three voters, starting with the active controller.
+fn voters(cluster: &Cluster) -> [usize; BROKERS] {
+    let is_active =
+        |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].leads_quorum();
+    let controller = (0..BROKERS).find(is_active).expect("an active controller");
+    [0, 1, 2].map(|step| (controller + step) % BROKERS)
+}
+
+fn with_observer() -> Cluster {
+    let mut cluster = Cluster::found(1, BROKERS, BROKERS + 1);
+    cluster.give_directory(OBSERVER);
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    cluster
+}
+
+/// Deposes the leader of `orders` while the replication of its only record is held up in the network.
+/// Returns the old leader and the remaining follower.
+fn depose_with_a_record_in_flight(cluster: &Cluster) -> (usize, usize) {
+    let [new, old, follower] = voters(cluster);
+    create(cluster, "orders", &[old, new, follower], &[]);
+    cluster.universe.net().block(old, new, true);
+    cluster.universe.net().block(old, follower, true);
+    cluster.send("orders", 0, "never committed", 100);
+    elect_first(cluster, "orders", [new, old, follower]);
+    (old, follower)
+}
+
+#[test]
+fn a_follower_refuses_a_late_request_of_a_deposed_leader() {
+    holds_only_without(Bug::FollowOlderLeader, || {
+        let cluster = Cluster::start(1);
+        let (_, follower) = depose_with_a_record_in_flight(&cluster);
+        cluster.universe.net().heal();
+        cluster.universe.pass(Duration::from_millis(300));
+        cluster.ends_on(follower, "orders").expect("a replica").log_end == Offset::ZERO
+    });
+}
+
+#[test]
+fn a_diverged_log_is_truncated_although_it_has_the_leaders_length() {
+    holds_only_without(Bug::CompareEndsAlone, || {
+        let mut cluster = Cluster::start(1);
+        let (old, follower) = depose_with_a_record_in_flight(&cluster);
+        cluster.crash(old);
+        cluster.universe.pass(SETTLED);
+        assert_eq!(cluster.produce("orders", "committed"), Some(0));
+        cluster.universe.net().heal();
+        cluster.start_all();
+        cluster.universe.pass(SETTLED);
+        let last_epoch = |machine| cluster.ends_on(machine, "orders").expect("a replica").last_epoch;
+        last_epoch(old) == last_epoch(follower)
+    });
+}
+
+#[test]
+fn a_deposed_leader_cannot_change_the_isr() {
+    let cluster = Cluster::start(1);
+    create(&cluster, "orders", &[0, 1, 2], &[]);
+    let (old, (_, key)) = (NodeId(id(0)), replica(&cluster, 0, "orders"));
+    let shrink = [IsrChange::new(&image(&cluster, 0), key, LeaderEpoch(0), &[old])];
+    assert!(!isr_records(&image(&cluster, 0), old, &shrink).is_empty());
+    elect_first(&cluster, "orders", [1, 0, 2]);
+    holds_only_without(Bug::AcceptStaleIsrChange, || {
+        isr_records(&image(&cluster, 0), old, &shrink).is_empty()
+    });
+}
+
+#[test]
+fn an_observer_does_not_learn_of_an_uncommitted_topic() {
+    holds_only_without(Bug::SendUncommittedMetadata, || {
+        let cluster = with_observer();
+        let [controller, others @ ..] = voters(&cluster);
+        others.into_iter().for_each(|voter| cluster.universe.net().block(controller, voter, true));
+        let topic = create_topics::Topic {
+            name: "orders",
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            create_topics::Request { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        cluster.connect(controller).send(7, &request);
+        cluster.universe.pass(Duration::from_secs(1));
+        image(&cluster, OBSERVER).topic("orders").is_none()
+    });
+}
+
+#[test]
+fn replacing_the_disk_of_the_only_in_sync_replica_leaves_no_clean_leader() {
+    holds_only_without(Bug::IgnoreReplacedDisk, || {
+        let mut cluster = with_observer();
+        create(&cluster, "orders", &[OBSERVER, 1], &[("min.insync.replicas", "1")]);
+        cluster.kill(1);
+        cluster.universe.pass(SETTLED);
+        assert_eq!(cluster.produce("orders", "the only copy"), Some(0));
+        cluster.kill(OBSERVER);
+        cluster.universe.pass(SETTLED);
+        cluster.universe.machine(OBSERVER).exchange_disk();
+        cluster.give_directory(OBSERVER);
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        cluster.leader("orders").is_none()
+    });
+}
+
+#[test]
+fn a_response_from_before_a_reconnect_does_not_raise_the_high_watermark() {
+    holds_only_without(Bug::AcceptStaleResponse, || {
+        let (leader, follower, end, now) = (NodeId(1), NodeId(2), Offset(10), Instant(0));
+        let followers = std::iter::once((follower, CoreId(0)));
+        let mut state = Led::new((leader, LeaderEpoch(1)), followers, (end, Offset::ZERO), end, now);
+        state.commit(&[leader, follower], 2, now);
+        let probe = state.next(follower).expect("the follower is probed");
+        state.sent(follower, &probe, end);
+        state.lost((follower, CoreId(0)));
+        state.told(follower, (probe.turn, What::Taken(end)), |_, _| None, Offset::ZERO, now);
+        state.rise().is_none()
+    });
+}
+
+#[test]
+fn brokers_that_allocate_producer_ids_concurrently_get_different_ones() {
+    holds_only_without(Bug::AcceptStaleProposal, || {
+        let cluster = Cluster::start(1);
+        cluster.universe.pass(SETTLED);
+        let requests = voters(&cluster).map(|machine| {
+            let core = cluster.nodes[machine].as_ref().expect("it runs").cores[0].clone();
+            cluster.universe.machine(machine).start(async move { core.producer_id().await.ok() })
+        });
+        let ids = requests.into_iter().filter_map(|request| cluster.universe.run_until(0, request.join()));
+        ids.collect::<BTreeSet<_>>().len() == BROKERS
+    });
+}
