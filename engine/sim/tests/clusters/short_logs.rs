@@ -129,9 +129,12 @@ fn a_whole_cluster_can_be_restored() {
 
 #[test]
 fn a_leader_that_restarts_with_a_short_log_before_it_is_fenced_evicts_no_follower() {
-    for seed in 0..3 {
+    for seed in 0..4 {
         let (mut cluster, _) = start(seed, 3, &[MIN_ISR_2]);
-        cluster.universe.pass(STORED);
+        // Otherwise the followers do not know yet that the last record is committed.
+        if seed == 0 {
+            cluster.universe.pass(STORED);
+        }
         cluster.kill(0);
         lose_journal_tail(&cluster, 0);
         assert_recovers(&mut cluster, &["old", "new"]);
