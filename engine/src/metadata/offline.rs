@@ -41,7 +41,7 @@ impl<D: Disk> StoredMetadata<D> {
         }
     }
 
-    /// Replaces the log by an image with a later term and index. A crash leaves either the old metadata or the new.
+    /// Replaces the log by a later image. A crash leaves either the old metadata or the new.
     ///
     /// # Errors
     /// The disk's.

@@ -77,6 +77,8 @@ pub struct Running {
     peers: Option<SocketAddr>,
     data: PathBuf,
     stop: Duration,
+    /// A read-only run does not report an earlier crash to the cluster, so the next start has to.
+    stays_unclean: bool,
     standing: Arc<Standing>,
     _watchman: Watchman,
     _watch: Option<Watch>,
@@ -128,7 +130,7 @@ impl Running {
         if let Some(lost) = self.standing.lost() {
             return Err(StartError::failed(lost));
         }
-        if result.is_ok() {
+        if result.is_ok() && !self.stays_unclean {
             node_file::mark_clean(&self.data)?;
         }
         result
@@ -252,6 +254,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         peers,
         data,
         stop,
+        stays_unclean: shared.setup.read_only && shared.setup.unclean,
         standing,
         _watchman,
         _watch: watch,

@@ -79,6 +79,12 @@ impl Broker {
         self.process.wait().expect("it ends");
     }
 
+    pub(crate) fn stop(mut self) {
+        let pid = rustix::process::Pid::from_child(&self.process);
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
+        assert!(self.process.wait().expect("it ends").success());
+    }
+
     fn start_again(&mut self) {
         self.process = run(&self.arguments, &self.log);
     }

@@ -33,7 +33,8 @@ fn the_last_broker_is_read_then_recovered_after_confirmation_and_takes_a_replace
     let read_only = start(1, true);
     read_only.until_said("ready BROKERS=", 2);
     assert_eq!(ringlog(&survivor, "consume -t orders --exit", ""), "first\n");
-    drop(read_only);
+    read_only.stop();
+    assert!(!data.join("clean").exists(), "the cluster has yet to learn of the crash");
 
     let ballot = || std::fs::read(data.join("meta/quorum")).expect("a voter has one");
     let before = ballot();

@@ -108,6 +108,22 @@ fn a_voter_that_detects_its_rollback_waits_for_the_absent_voter_across_restarts(
 }
 
 #[test]
+fn a_rolled_back_sole_voter_adopts_the_metadata_of_its_observer() {
+    for stopped in [&[0][..], &[0, 1]] {
+        let mut cluster = Cluster::found(12, 1, 2);
+        cluster.give_directory(1);
+        cluster.start_all();
+        let backup = cluster.universe.machine(0).snapshot_disk();
+        create_on(&cluster, "late", &[0, 1]);
+        stopped.iter().for_each(|&machine| cluster.kill(machine));
+        cluster.universe.machine(0).restore_disk(&backup);
+        start(&mut cluster, stopped);
+        assert_same_metadata(&cluster);
+        assert_eq!(values(&cluster, "late"), ["first"]);
+    }
+}
+
+#[test]
 fn a_whole_cluster_starts_from_backups_taken_one_after_the_other() {
     let mut cluster = Cluster::start(2);
     create_on(&cluster, "orders", &[0, 1, 2]);

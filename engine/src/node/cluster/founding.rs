@@ -23,6 +23,7 @@ use futures_util::future::{Either, select, select_all};
 use uuid::Uuid;
 
 use super::metadata_repair::repair_metadata;
+use super::sole_voter::catch_up_sole_voter;
 use crate::base::{CoreId, LogRateLimiter, NodeId};
 use crate::controller::Life;
 use crate::io::{Address, DiskError, Network, Runtime};
@@ -116,6 +117,7 @@ pub async fn find_cluster<R: Runtime, N: Network>(
     peers: &PeerSetup,
 ) -> Result<Membership, MembershipError> {
     repair_metadata(runtime, disk, network, (setup, peers), myself(setup, peers)).await?;
+    catch_up_sole_voter(runtime, disk, network, peers, myself(setup, peers)).await?;
     let own = own(setup);
     let named = || numbers(peers.brokers.iter().map(|(node, _)| *node).chain([own.node]));
     let founds = !other_founders(peers).is_empty();

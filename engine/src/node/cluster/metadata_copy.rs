@@ -1,4 +1,4 @@
-//! Transfers the metadata to a broker whose own files are corrupt.
+//! Transfers the metadata to a broker whose own files are corrupt or out of date.
 //!
 //! That broker has not booted, so it uses a probe connection (number 0) and plain frames after the handshake:
 //!
@@ -7,6 +7,7 @@
 //! | 28 | request | |
 //! | 29 | redirect | string host, u16 port of the active controller |
 //! | 30 | copy | u32 length of the snapshot · the bytes of `meta/quorum`. The snapshot follows in further frames |
+//! | 31 | request for any committed metadata beyond an index | u64 index |
 //!
 //! A broker that can do neither closes the connection.
 
@@ -24,6 +25,7 @@ use crate::quorum::Member;
 const REQUEST: u8 = 28;
 const REDIRECT: u8 = 29;
 const COPY: u8 = 30;
+const REQUEST_NEWER: u8 = 31;
 
 /// Limit for sending or receiving one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,7 +33,7 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit for committing the entry that confirms the controller's leadership.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Metadata that contains every entry committed before it was requested.
+/// In response to [`request_copy`], metadata that contains every entry committed before it was requested.
 pub(super) struct MetadataCopy {
     pub(super) image: Image,
     /// The sender's term, with a vote for the sender, so that the receiver cannot vote twice in that term.
@@ -46,7 +48,19 @@ pub(super) enum CopyResponse {
 
 /// Requests a copy over a probe connection; `None` if the other broker cannot help now.
 pub(super) async fn request_copy(runtime: &impl Runtime, link: &impl Link) -> Option<CopyResponse> {
-    runtime.limited(FRAME_TIMEOUT, link.send(&[&[REQUEST]])).await?.ok()?;
+    exchange(runtime, link, &[&[REQUEST]]).await
+}
+
+/// The other broker's committed metadata, if it goes beyond `index`. It need not be the cluster's latest.
+pub(super) async fn request_newer(runtime: &impl Runtime, link: &impl Link, index: u64) -> Option<Image> {
+    match exchange(runtime, link, &[&[REQUEST_NEWER], &index.to_be_bytes()]).await? {
+        CopyResponse::Copy(copy) => Some(copy.image),
+        CopyResponse::Redirect(_) => None,
+    }
+}
+
+async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -> Option<CopyResponse> {
+    runtime.limited(FRAME_TIMEOUT, link.send(request)).await?.ok()?;
     let head = runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
     let mut r = Reader(&head);
     match r.u8().ok()? {
@@ -72,13 +86,21 @@ impl<R: Runtime> Core<R> {
         link: &impl Link,
     ) -> Option<()> {
         let control = self.control.as_ref()?;
-        if self.runtime.limited(FRAME_TIMEOUT, link.receive(1)).await?.ok()? != [REQUEST] {
-            return None;
-        }
+        let request = self.runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+        let mut r = Reader(&request);
+        let copy = match r.u8().ok()? {
+            REQUEST => self.metadata_copy(ReplicaKey { node: guest.node, directory: guest.directory }).await,
+            REQUEST_NEWER => {
+                let image = control.look(|member| member.certain().clone()).await;
+                if image.position().index <= r.u64().ok()? {
+                    return None;
+                }
+                Some(MetadataCopy { image, ballot: Ballot::default(), voters: Vec::new() })
+            }
+            _ => return None,
+        };
         let send = async |frame: &[&[u8]]| self.runtime.limited(FRAME_TIMEOUT, link.send(frame)).await?.ok();
-        if let Some(copy) =
-            self.metadata_copy(ReplicaKey { node: guest.node, directory: guest.directory }).await
-        {
+        if let Some(copy) = copy {
             let snapshot = encode_snapshot(&copy.image);
             let len = u32::try_from(snapshot.len()).ok()?.to_be_bytes();
             send(&[&[COPY], &len, &encode_ballot(&copy.ballot, &copy.voters)]).await?;
