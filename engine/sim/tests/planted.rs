@@ -29,7 +29,8 @@ struct Found {
 }
 
 /// Short searches miss these bugs. `clusters/planted_bugs.rs` has a script that detects each.
-const SCRIPTED: [Bug; 5] = [
+const SCRIPTED: [Bug; 6] = [
+    Bug::DenyUnsettled,
     Bug::AcceptStaleIsrChange,
     Bug::AcceptStaleProposal,
     Bug::AcceptStaleResponse,
@@ -42,28 +43,28 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
     use Feature::*;
     Some(match bug {
         Bug::CountUnflushed
-        | Bug::ReadUncommitted
         | Bug::AcknowledgeAlone
         | Bug::KeepOneVoter
         | Bug::KeepDead
-        | Bug::LeadOutOfSync
-        | Bug::ShareLeaderEpoch
         | Bug::ForgetLostCopies
-        | Bug::DenyUnsettled
-        | Bug::FollowWithoutProducers
-        | Bug::AdoptWithoutProducers
-        | Bug::ShowAllAfterRestart
-        | Bug::ShrinkTooEarly
-        | Bug::CountJoinedLate
-        | Bug::ElectUnasked => &[Crashes, Isolation],
-        Bug::TrustFollowersEnd
+        | Bug::FollowWithoutProducers => &[Crashes, Isolation],
+        Bug::LeadOutOfSync => &[UncleanElection, Reassignment, Crashes],
+        Bug::AdoptWithoutProducers => &[Transactions, Reassignment],
+        Bug::ShowAllAfterRestart => &[Outages, Divergence],
+        Bug::ShrinkTooEarly => &[CutLinks, SlowDisks],
+        Bug::CountJoinedLate => {
+            &[Crashes, Restarts, CutLinks, Reassignment, Pauses, FlakyNetwork, SlowDisks, DiskErrors]
+        }
+        Bug::ReadUncommitted
+        | Bug::ShareLeaderEpoch
+        | Bug::TrustFollowersEnd
         | Bug::NeverCut
         | Bug::AnswerForReplaced
         | Bug::ShowAllAsLeader
         | Bug::CompareEndsAlone
         | Bug::FollowOlderLeader => &[Divergence],
         Bug::JoinIsrEarly => &[Reassignment, Isolation],
-        Bug::ForgetUnclean | Bug::KeepShown => &[UncleanElection],
+        Bug::ElectUnasked | Bug::ForgetUnclean | Bug::KeepShown => &[UncleanElection],
         Bug::LoadUnsettled | Bug::CommitAlone => &[Groups, Crashes, Isolation],
         Bug::EndMoveTooSoon | Bug::KeepRemovedInSync | Bug::AddInSync | Bug::LeadRemoved | Bug::KeepMoved => {
             &[Reassignment]

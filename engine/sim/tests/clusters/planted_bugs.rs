@@ -9,7 +9,7 @@ use engine::base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, plant};
 use engine::controller::{IsrChange, isr_records};
 use engine::metadata::Image;
 use engine::replica::{Led, What};
-use wire::create_topics;
+use wire::{ErrorCode, create_topics};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 use crate::transactions::elect_first;
@@ -162,5 +162,20 @@ fn brokers_that_allocate_producer_ids_concurrently_get_different_ones() {
         });
         let ids = requests.into_iter().filter_map(|request| cluster.universe.run_until(0, request.join()));
         ids.collect::<BTreeSet<_>>().len() == BROKERS
+    });
+}
+
+/// A consumer can be above the high watermark of a leader that has just taken over.
+#[test]
+fn a_fetch_between_the_high_watermark_and_the_log_end_is_in_range() {
+    holds_only_without(Bug::DenyUnsettled, || {
+        const FETCH_VERSION: i16 = 12;
+        let cluster = Cluster::start(1);
+        create(&cluster, "orders", &[0, 1, 2], &[]);
+        cluster.universe.net().block(0, 1, true);
+        cluster.send("orders", 0, "not committed yet", 100);
+        let ends = cluster.ends_on(0, "orders").expect("a replica");
+        assert_eq!((ends.high_watermark, ends.log_end), (Offset(0), Offset(1)));
+        cluster.fetch(0, FETCH_VERSION, 0, 1).error == ErrorCode::None
     });
 }
