@@ -73,7 +73,10 @@ impl Session {
         let machine = machine::fingerprint(&args.data);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
         let out = folder::create(args.out.as_deref(), &run_id)?;
-        Run::claim_files(&out).map_err(exit::Usage::because)?;
+        if args.out.is_some() {
+            // Checked before the load, so that a conflict does not cost the user a whole run.
+            Run::claim_files(&out).map_err(exit::Usage::because)?;
+        }
         let profiler = args.profile.then(|| Profiler::new(&out)).transpose()?;
         let (brokers, broker) = (args.brokers.clone(), BrokerFacts::foreign(""));
         Ok(Session {
