@@ -37,7 +37,9 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     if stored.newest.voters().is_some_and(|set| set.all() != [own]) {
         return Ok(());
     }
-    let (local, myself) = (&stored.newest, &myself);
+    let local = &stored.newest;
+    // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial voter.
+    let myself = &Myself { cluster: local.cluster(), ..myself };
     let fetch = |node: NodeId| async move {
         let configured = peers.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address);
         let address = configured.or(local.address(node))?;
