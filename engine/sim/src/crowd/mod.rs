@@ -120,7 +120,7 @@ impl Crowd {
         self.pass(Duration::from_secs(1));
     }
 
-    /// Starts it on what its disk holds. How long it took until it was registered, and led what it had led.
+    /// Starts it on what its disk holds. How long it took until it was registered and every partition had a leader.
     pub fn start(&mut self) -> Duration {
         let (world, net, began) =
             (self.universe.machine(0).clone(), self.universe.net().clone(), self.universe.now());
@@ -138,6 +138,13 @@ impl Crowd {
         let real =
             self.universe.run_until(0, async move { SimNode::join(&world, (&net, 0), setup, peers).await });
         self.real = Some(real.expect("it starts"));
+        self.until("every partition has a leader", || {
+            let image = self.image();
+            image
+                .unled_topics()
+                .flat_map(|topic| &topic.partitions)
+                .all(|partition| partition.leader.is_some())
+        });
         self.universe.now() - began
     }
 

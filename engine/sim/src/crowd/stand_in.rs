@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::base::{CoreId, NodeId, Signal};
+use engine::base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
 use engine::io::{Link, Network, Runtime};
 use engine::metadata::Position;
 use engine::node::Word;
@@ -189,6 +189,10 @@ impl StandIn {
             panic!("the real broker is not welcome: {answer:?}")
         };
         link.send(&[&welcome]).await.ok()?;
+        if guest.connection == 0 {
+            // A starting broker asks for later metadata, which a stand-in never has.
+            return None;
+        }
         self.shared.count(|traffic| traffic.connections += 1);
         let mut intake = Intake::default();
         loop {
@@ -214,6 +218,10 @@ impl StandIn {
                 let has = |copy: &Copy| Told { key: copy.key, turn: copy.turn, what: What::Taken(copy.from) };
                 let told = copies.copies.iter().map(has).collect();
                 self.say(core, Word::Copied(Copied { number: copies.number, told }));
+            }
+            Word::Reach { question, keys } => {
+                let reaches = keys.into_iter().map(|key| (key, (LeaderEpoch(-1), Offset::ZERO))).collect();
+                self.say(core, Word::Reaches { question, reaches });
             }
             Word::News { committed, .. } => {
                 self.shared.count(|traffic| {
