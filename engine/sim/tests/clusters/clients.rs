@@ -250,6 +250,8 @@ fn a_leader_that_is_cut_off_denies_nothing_that_its_successor_has() {
 fn replicas_do_not_wait_for_the_metadata_of_a_broker_whose_disk_is_slow() {
     let cluster = Cluster::start(2);
     cluster.create_replicated("orders", 12, 3);
+    // Every broker must know the topic before the fault begins.
+    cluster.universe.pass(Duration::from_secs(1));
     let leads_quorum =
         |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].leads_quorum();
     let slow = (0..BROKERS).find(|machine| !leads_quorum(machine)).expect("one leads");

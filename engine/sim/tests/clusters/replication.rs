@@ -118,6 +118,8 @@ fn brokers_whose_disks_are_all_slow_keep_what_they_lead() {
     for seed in 0..8 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 3, 3);
+        // Every broker must know the topic before the fault begins.
+        cluster.universe.pass(Duration::from_secs(1));
         let before = cluster.led("orders");
         for machine in 0..BROKERS {
             cluster.universe.machine(machine).faults(|faults| faults.flushes_late = Duration::from_secs(2));

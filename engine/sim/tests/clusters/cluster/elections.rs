@@ -65,14 +65,15 @@ fn a_broker_that_cannot_write_down_what_is_committed_leads_nothing() {
 #[test]
 fn a_change_that_others_may_still_make_is_not_said_to_be_not_made() {
     let mut in_doubt = 0;
-    for seed in 0..9 {
+    // With a long timeout the broker retries until it knows the outcome. A short one ends the request before that.
+    for (seed, timeout_ms) in (0..9).flat_map(|seed| [(seed, 40), (seed, 30_000)]) {
         let cluster = Cluster::start(seed);
         let failing = cluster.universe.machine(seed as usize % BROKERS);
         failing.faults(|faults| faults.eio_writes_of = Some("meta/log-00000000000000000001"));
         let told = cluster.ask(seed as usize % BROKERS, async move |connection| {
             let topics =
                 vec![Topic { name: "t", num_partitions: 1, replication_factor: 1, ..Default::default() }];
-            let request = create_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
+            let request = create_topics::Request { topics, timeout_ms, ..Default::default() };
             let bytes = connection.call(7, &request).await.expect("an answer");
             let response = create_topics::Response::decode(7, &mut Reader::new(&bytes)).expect("it parses");
             let told = &response.topics[0];
@@ -84,8 +85,10 @@ fn a_change_that_others_may_still_make_is_not_said_to_be_not_made() {
         let is_there = node.cores[0].catalog().image().topic("t").is_some();
         if is_there && told.0 != ErrorCode::None {
             in_doubt += 1;
-            assert!(told.1.contains("may have been made or not"), "seed {seed}: {told:?}");
+            assert_eq!(told.0, ErrorCode::RequestTimedOut, "seed {seed}: {told:?}");
+            assert!(told.1.contains("may still"), "seed {seed}: {told:?}");
         }
+        assert!(is_there || told.0 != ErrorCode::None, "seed {seed}: a confirmed topic is missing");
     }
     assert!(in_doubt > 0, "no leader failed with a change that others had");
 }
