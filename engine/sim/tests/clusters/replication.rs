@@ -118,8 +118,11 @@ fn brokers_whose_disks_are_all_slow_keep_what_they_lead() {
     for seed in 0..8 {
         let cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 3, 3);
-        // Every broker must know the topic before the fault begins.
+        // A broker notices a slow disk only while it writes, so every replica must be replicating before the fault begins.
         cluster.universe.pass(Duration::from_secs(1));
+        for partition in 0..3 {
+            assert_eq!(cluster.produce_to("orders", partition, "early"), Some(0), "seed {seed}");
+        }
         let before = cluster.led("orders");
         for machine in 0..BROKERS {
             cluster.universe.machine(machine).faults(|faults| faults.flushes_late = Duration::from_secs(2));
