@@ -17,6 +17,7 @@
 //! | `log` | these files on a disk: what is written |
 //! | `offline` | verifies and replaces these files before a broker boots |
 //! | `starts` | the incarnations that ran on this directory |
+//! | `unflushed` | the topics that may have unflushed records in this directory |
 //! | `founding` | to which quorum a directory belongs |
 //!
 //! Invariants: an image changes only by [`Image::apply`], so that whoever applies the same records
@@ -40,6 +41,7 @@ pub mod storage;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod unflushed;
 mod voters;
 
 pub use access::{
@@ -59,4 +61,5 @@ pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use record::{ConfigResource, ELR_LEVEL, METADATA_VERSION, MetadataRecord, PartitionState, Reassignment};
 pub use starts::StartHistory;
 pub use topics::{Partition, Share, Topic, folded};
+pub(crate) use unflushed::{read_unflushed, write_unflushed};
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

@@ -49,6 +49,8 @@ pub struct Core<R: Runtime> {
     pub node: Arc<Node>,
     /// Its partitions and journal.
     pub shard: Shard<R::Disk>,
+    /// The data directory, for files outside the shard.
+    pub(super) disk: R::Disk,
     /// What it counts.
     pub counters: Rc<Counters>,
     /// How long its requests take.
@@ -121,6 +123,7 @@ impl<R: Runtime> Core<R> {
             clocks: Rc::default(),
             buffers: Rc::new(Buffers::new(sizes.receive_bytes).with_giants(sizes.requests_bytes_max)),
             leases: LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone()),
+            disk,
             copies: LeaseBudget::new(sizes.copy_bytes, tight.clone()),
             mailbox: Mailbox::new(id, node.cores),
             peers: Peers::default(),

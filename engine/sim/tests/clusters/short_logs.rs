@@ -263,6 +263,26 @@ fn making_a_topic_durable_flushes_its_earlier_records() {
 }
 
 #[test]
+fn a_topic_made_durable_is_trusted_only_after_its_flush() {
+    for is_flushed in [false, true] {
+        let (mut cluster, _) = start(0, 2, &[MIN_ISR_2, RELAXED]);
+        drop_follower(&mut cluster, 1);
+        set_config(&cluster, RELAXED.0, "1");
+        if is_flushed {
+            cluster.universe.pass(STORED);
+            cluster.crash(0);
+        } else {
+            cluster.kill(0);
+            lose_journal_tail(&cluster, 0);
+        }
+        cluster.start_some(vec![0]);
+        cluster.universe.pass(WHOLE);
+        assert_eq!(state(&cluster).leader.is_some(), is_flushed, "{:?}", cluster.ends_on(0, TOPIC));
+        assert_recovers(&mut cluster, &["old", "new"]);
+    }
+}
+
+#[test]
 fn an_operator_can_raise_the_metadata_version_but_not_lower_it() {
     let cluster = Cluster::found(0, 1, 1);
     let update = |max_version_level| {

@@ -20,6 +20,7 @@
 //! | `log_query`, `log_report` | how replicas report their logs for an election |
 //! | `upgrade` | when the metadata version rises |
 //! | `unclean` | a replica that is not in sync leads where nobody else can, if that is allowed or asked for |
+//! | `unflushed` | when a topic that was relaxed counts as durable on this broker |
 //! | `reachability` | a broker notices that the voters cannot connect to it |
 //! | `ailing` | a broker that cannot write says so |
 //!
@@ -43,6 +44,7 @@ mod reachability;
 mod reconnects;
 mod sole_voter;
 mod unclean;
+mod unflushed;
 mod upgrade;
 pub(crate) mod voice;
 mod voters;

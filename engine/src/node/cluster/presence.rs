@@ -22,11 +22,12 @@ use uuid::Uuid;
 use super::ailing::SAID_EVERY;
 use super::changed::Cause;
 use super::reachability::watch_reachability;
+use super::unflushed::track_unflushed;
 use super::word::Word;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use crate::controller::{Life, ends_life, fence_records, prefer_records, register_records};
 use crate::io::Runtime;
-use crate::metadata::{BrokerSession, Image};
+use crate::metadata::{BrokerSession, Image, read_unflushed};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
@@ -71,7 +72,12 @@ impl<R: Runtime> Core<R> {
 
     fn start_quorum(self: &Rc<Self>, life: Life) -> Vec<R::Job> {
         let _ = self.peers.greeting.set(Word::Here(life.address.clone()).encode());
+        let (core, session) = (self.clone(), life.session);
         vec![
+            self.runtime.start(async move {
+                core.until_registered(&session).await;
+                track_unflushed(&core).await;
+            }),
             self.runtime.start(self.clone().hear_voters()),
             self.runtime.start(self.clone().keep_time()),
             self.runtime.start(self.clone().follow_quorum()),
@@ -127,9 +133,10 @@ impl<R: Runtime> Core<R> {
     /// `stored` is the metadata that the data directory held at startup.
     async fn keep_registered(self: Rc<Self>, life: Life, stored: Rc<Catalog>) {
         let lacking = self.lacking().await;
+        let mut was_relaxed = read_unflushed(&self.disk).await.unwrap_or_default();
         // A topic may have been made durable while this broker was down.
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
-        let was_relaxed: BTreeSet<_> = relaxed.map(|entry| entry.topic.id).collect();
+        was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
         let mut said = None;
         loop {
