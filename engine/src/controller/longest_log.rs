@@ -106,8 +106,10 @@ pub fn elect_longest_log(
     // A majority includes an intact log unless most replicas are damaged. A partition that still names its fenced leader has
     // no restarted replica in its ISR.
     let is_certain = 2 * trusted > old.replicas.len() || old.leader.is_some();
+    // If the candidates may be incomplete, an out-of-sync replica may be the only one with some committed records.
+    let awaits_all = trusted == 0 || !short.is_empty();
     let is_awaited =
-        |node| (input.is_connected)(node) || !is_certain && (is_candidate(&known, node) || !short.is_empty());
+        |node| (input.is_connected)(node) || !is_certain && (is_candidate(&known, node) || awaits_all);
     if !input.is_overdue && old.replicas.iter().any(|&node| !is_available(node) && is_awaited(node)) {
         return None;
     }

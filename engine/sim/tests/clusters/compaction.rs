@@ -5,9 +5,9 @@ use std::time::Duration;
 use engine::base::Offset;
 use engine::record::{BatchBuilder, Codec};
 use engine::txn::Producer;
-use wire::{ErrorCode, delete_records};
+use wire::{ErrorCode, alter_partition_reassignments as reassign, delete_records};
 
-use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 use crate::txn_client::{
     NO_VERIFICATION, contents, create, marker_errors, markers, replica, send, transactional,
 };
@@ -202,4 +202,26 @@ fn a_follower_catches_up_when_the_log_starts_inside_a_batch() {
         cluster.crash(LATE);
         check_replicas(&mut cluster, &["b", "c"]);
     }
+}
+
+fn reassign_to(cluster: &Cluster, machines: &[usize]) {
+    let replicas = Some(machines.iter().copied().map(id).collect());
+    let partitions = vec![reassign::Partition { partition_index: 0, replicas }];
+    let topics = vec![reassign::Topic { name: TOPIC, partitions }];
+    let request = reassign::Request { topics, ..Default::default() };
+    cluster.ask(0, async move |connection| connection.call(0, &request).await).expect("a response");
+    cluster.universe.pass(SETTLED);
+}
+
+#[test]
+fn a_follower_rejoins_a_leader_that_copied_a_log_without_its_first_epoch() {
+    let mut cluster = start_on(&[LATE, 0]);
+    cluster.universe.pass(SETTLED);
+    stop(&mut cluster, LATE);
+    // A sole replica compacts away the batches at epoch boundaries, as all replicas of earlier releases did.
+    reassign_to(&cluster, &[0]);
+    delete_and_abort(&cluster);
+    reassign_to(&cluster, &[1]);
+    reassign_to(&cluster, &[1, 0, LATE]);
+    check_replicas(&mut cluster, &["committed", "filler"]);
 }

@@ -22,7 +22,14 @@ const STORED: Duration = Duration::from_secs(2);
 /// One partition on the first `replicas` brokers, led by the first, with records "old" and "new". Also returns a copy of each
 /// disk from before "new".
 fn start(seed: u64, replicas: i32, configs: &[(&'static str, &'static str)]) -> (Cluster, Vec<DiskSnapshot>) {
-    let cluster = Cluster::start(seed);
+    populate(Cluster::start(seed), replicas, configs)
+}
+
+fn populate(
+    cluster: Cluster,
+    replicas: i32,
+    configs: &[(&'static str, &'static str)],
+) -> (Cluster, Vec<DiskSnapshot>) {
     let topic = Topic {
         name: TOPIC,
         num_partitions: -1,
@@ -222,7 +229,7 @@ fn start_with_short_leader(configs: &[(&'static str, &'static str)]) -> Cluster 
     cluster.kill(0);
     lose_journal_tail(&cluster, 0);
     cluster.start_some(vec![0]);
-    cluster.universe.pass(SETTLED);
+    cluster.universe.pass(WHOLE);
     assert_eq!(values(&cluster), ["old"]);
     cluster
 }
@@ -280,6 +287,49 @@ fn a_topic_made_durable_is_trusted_only_after_its_flush() {
         assert_eq!(state(&cluster).leader.is_some(), is_flushed, "{:?}", cluster.ends_on(0, TOPIC));
         assert_recovers(&mut cluster, &["old", "new"]);
     }
+}
+
+#[test]
+fn a_restored_uncommitted_record_replaces_a_committed_one_only_after_an_unclean_election() {
+    // Five voters keep a quorum without either replica.
+    let (mut cluster, _) = populate(Cluster::found(0, 5, 5), 2, &[]);
+    cluster.universe.net().block(0, 1, true);
+    assert_eq!(cluster.send(TOPIC, 0, "stale", 50).map(|sent| sent.0), Some(ErrorCode::RequestTimedOut));
+    let backup = cluster.universe.machine(0).snapshot_disk();
+    (0..2).for_each(|machine| cluster.kill(machine));
+    cluster.universe.net().heal();
+    cluster.start_some(vec![1]);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(cluster.produce(TOPIC, "committed"), Some(2));
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    let intact = cluster.ends_on(1, TOPIC).map(|ends| ends.last_epoch);
+    drop_follower(&mut cluster, 1);
+
+    cluster.kill(0);
+    cluster.universe.machine(0).restore_disk(&backup);
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(values(&cluster), ["old", "new", "stale"]);
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    assert_eq!((cluster.in_sync(TOPIC), cluster.ends_on(1, TOPIC).map(|ends| ends.last_epoch)), (1, intact));
+    set_config(&cluster, "unclean.leader.election.enable", "true");
+    cluster.universe.pass(SETTLED);
+    assert_eq!((cluster.in_sync(TOPIC), state(&cluster).unclean_epoch.is_some()), (2, true));
+}
+
+#[test]
+fn an_election_without_a_trusted_candidate_waits_for_out_of_sync_replicas() {
+    let (mut cluster, _) = start(0, 2, &[RELAXED]);
+    // The follower has not stored the high watermark, so it would truncate the last record.
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    cluster.kill(0);
+    lose_journal_tail(&cluster, 0);
+    cluster.start_some(vec![0]);
+    cluster.universe.pass(STORED);
+    assert_recovers(&mut cluster, &["old", "new"]);
 }
 
 #[test]

@@ -119,8 +119,11 @@ impl<R: Runtime> Core<R> {
 /// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap with the
 /// epoch before it, and a gap at the log start with the epoch after it.
 fn is_resent(copy: &Copy, committed: Offset, is_compacted: bool) -> bool {
-    let may_start_with_gap =
-        is_compacted && copy.from <= copy.log_start && copy.tombstones != Tombstones::Complete;
+    // Without gaps the epochs are exact, so the leader has different records unless it has deleted them all.
+    if !is_compacted {
+        return copy.log_start >= committed;
+    }
+    let may_start_with_gap = copy.from <= copy.log_start && copy.tombstones != Tombstones::Complete;
     copy.high_watermark >= committed && (copy.from >= committed || may_start_with_gap)
 }
 
@@ -146,6 +149,7 @@ mod tests {
             (0, 10, Tombstones::MayBeMissing, true, false),
             (10, 80, Tombstones::MayBeMissing, true, false),
             (0, 80, Tombstones::Complete, true, false),
+            (20, 80, Tombstones::Complete, false, false),
             (0, 80, Tombstones::MayBeMissing, false, false),
         ] {
             let copy = Copy {
