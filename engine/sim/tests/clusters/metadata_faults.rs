@@ -203,6 +203,21 @@ fn a_first_broker_repairs_any_metadata_file_without_configured_peers() {
 }
 
 #[test]
+fn a_repair_does_not_make_an_empty_replacement_wait_for_a_lost_voter() {
+    // Four of seven voters are a quorum without the replaced, the corrupt and the lost one.
+    let mut cluster = Cluster::found(13, 7, 7);
+    (0..7).for_each(|machine| cluster.kill(machine));
+    cluster.universe.machine(0).exchange_disk();
+    cluster.give_directory(0);
+    cluster.universe.machine(1).remove_file("meta/quorum");
+    let mut starting = begin_start(&cluster, &[0, 1]);
+    cluster.universe.pass(SETTLED);
+    starting.extend(begin_start(&cluster, &[2, 3, 4, 5]));
+    cluster.universe.pass(SETTLED);
+    finish_start(&mut cluster, starting);
+}
+
+#[test]
 fn a_repair_never_copies_from_a_lagging_voter() {
     let mut cluster = Cluster::start(7);
     cluster.kill(2);

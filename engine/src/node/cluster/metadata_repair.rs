@@ -97,11 +97,13 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 || copy.voters.contains(&own)
                 || copy.image.session(own.node).is_some_and(|session| session.directory == own.directory)
         };
+        // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial voter.
+        let myself = Myself { cluster, ..self.myself };
         let mut reported = self.runtime.monotonic();
         loop {
             let sources = self.sources.borrow().clone();
             for address in &sources {
-                match self.request(address).await {
+                match self.request(&myself, address).await {
                     Some(CopyResponse::Copy(copy)) if is_ours(&copy) => {
                         let voters = if copy.voters.contains(&own) { &copy.voters[..] } else { &[] };
                         replace_metadata(disk, &copy.image, &copy.ballot, voters).await?;
@@ -136,9 +138,9 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         }
     }
 
-    async fn request(&self, address: &Address) -> Option<CopyResponse> {
+    async fn request(&self, myself: &Myself, address: &Address) -> Option<CopyResponse> {
         let (whom, secret) = (Whom { node: None, core: CoreId(0) }, self.peers.secret.clone());
-        let dialling = Dialling::new(&self.myself, secret, CoreId(0), 0, whom, self.runtime.random_id());
+        let dialling = Dialling::new(myself, secret, CoreId(0), 0, whom, self.runtime.random_id());
         let (link, host) =
             self.runtime.limited(GREETED_WITHIN, greet(self.network, address, dialling)).await?.ok()?;
         if host.protocol < Protocols::REPLICA_RECOVERY {
