@@ -61,26 +61,40 @@ impl<R: Runtime> Core<R> {
         T: Send + 'static,
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
-        let work = move |core: Rc<Self>| async move {
-            let deadline = core.patience(timeout.0);
-            let outcome = Rc::new((RefCell::new(None), Signal::new()));
-            let finished = outcome.1.wait();
-            let (worker, shared) = (core.clone(), outcome.clone());
-            // An attempt may hold the voter and cannot be cancelled, so it runs in a task of its own.
-            core.runtime.spawn(async move {
-                let result = retry(&worker, deadline, decide).await;
-                shared.0.replace(Some(result));
-                shared.1.notify();
-            });
-            core.within(deadline.since(core.monotonic()), finished).await;
-            outcome.0.take().unwrap_or(Err(ControlError::TimedOut))
+        let change = move |core: Rc<Self>, deadline: Instant| async move {
+            retry(&core, Cause::Asked, deadline, decide).await
         };
-        self.call(CoreId(0), work).await
+        self.call(CoreId(0), move |core| run_within(core, timeout, change)).await
     }
 }
 
-async fn retry<R: Runtime, T>(
+/// Runs `change` with its deadline, and stops waiting for it then. Call it on core 0.
+pub(super) async fn run_within<R: Runtime, T: 'static, F>(
+    core: Rc<Core<R>>,
+    timeout: ChangeTimeout,
+    change: impl FnOnce(Rc<Core<R>>, Instant) -> F,
+) -> Result<T, ControlError>
+where
+    F: Future<Output = Result<T, ControlError>> + 'static,
+{
+    let deadline = core.patience(timeout.0);
+    let outcome = Rc::new((RefCell::new(None), Signal::new()));
+    let finished = outcome.1.wait();
+    let (change, shared) = (change(core.clone(), deadline), outcome.clone());
+    // An attempt may hold the voter and cannot be cancelled, so it runs in a task of its own.
+    core.runtime.spawn(async move {
+        let result = change.await;
+        shared.0.replace(Some(result));
+        shared.1.notify();
+    });
+    core.within(deadline.since(core.monotonic()), finished).await;
+    outcome.0.take().unwrap_or(Err(ControlError::TimedOut))
+}
+
+/// Proposes a change until it is committed or `deadline` has passed.
+pub(super) async fn retry<R: Runtime, T>(
     core: &Rc<Core<R>>,
+    cause: Cause,
     deadline: Instant,
     decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
 ) -> Result<T, ControlError> {
@@ -112,7 +126,7 @@ async fn retry<R: Runtime, T>(
         };
         let turn = core.control().request_turns.enter();
         let Some(turn) = core.runtime.limited(deadline.since(core.monotonic()), turn).await else { break };
-        let result = core.change_here(Cause::Asked, propose).await;
+        let result = core.change_here(cause, propose).await;
         drop(turn);
         match (result, decided.into_inner()) {
             (Ok(()), Some(proposal)) => return Ok(proposal.response),

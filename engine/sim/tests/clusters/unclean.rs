@@ -56,11 +56,14 @@ impl Cluster {
     }
 
     fn elect(&self, machine: usize) -> ErrorCode {
-        self.ask(machine, async |connection| {
+        self.elect_within(machine, 60_000)
+    }
+
+    fn elect_within(&self, machine: usize, timeout_ms: i32) -> ErrorCode {
+        self.ask(machine, async move |connection| {
             let topics = vec![elect_leaders::Topic { topic: "orders", partitions: vec![0] }];
             let topic_partitions = Some(topics);
-            let request =
-                elect_leaders::Request { election_type: UNCLEAN, topic_partitions, ..Default::default() };
+            let request = elect_leaders::Request { election_type: UNCLEAN, topic_partitions, timeout_ms };
             let bytes = connection.call(2, &request).await.expect("an answer");
             let response = elect_leaders::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
             response.replica_election_results[0].partition_result[0].error_code
@@ -259,5 +262,20 @@ fn an_empty_disk_leads_nothing_that_another_replica_has_some_of() {
         cluster.universe.pass(WHOLE);
         assert_eq!(cluster.texts(), ["kept"; 3]);
         cluster.check_whole(3);
+    }
+}
+
+#[test]
+fn an_unclean_election_waits_for_the_timeout_of_its_request() {
+    for (timeout_ms, pause, expected) in
+        [(60_000, LOST + SETTLED, ErrorCode::None), (500, SETTLED / 4, ErrorCode::RequestTimedOut)]
+    {
+        let mut cluster = Cluster::start_with_two_replicas(1);
+        cluster.part_ways();
+        cluster.lose(HAS_ALL);
+        cluster.start_all();
+        cluster.universe.pass(SETTLED);
+        cluster.universe.freeze(OTHER, pause);
+        assert_eq!(cluster.elect_within(HAS_SOME, timeout_ms), expected);
     }
 }

@@ -20,6 +20,7 @@ use crate::metadata::Position;
 use crate::node::catalog::Catalog;
 use crate::node::control::ControlError;
 use crate::node::core::Core;
+use crate::node::requested_change::retry;
 
 /// How often the quorum's leader looks.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -88,19 +89,28 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) async fn elect_whoever_is_left(
         self: Rc<Self>,
         asked: Vec<(Arc<str>, i32)>,
+        deadline: Instant,
     ) -> Result<Vec<Result<(), Refused>>, ControlError> {
-        let unled = unled_of(self.catalog().image(), &asked, |node| self.may_begin(node));
-        let reaches = self.query_logs(&unled).await;
-        let decide = |catalog: &Catalog| {
-            let context =
-                Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
-            let (decision, losses) =
-                self.with_survivors(&reaches, |survivors| elect_unclean(context, &asked, survivors));
-            (decision.records, (decision.replies, losses))
-        };
-        let (replies, losses) = self.change_here(Cause::Unclean, decide).await?;
-        self.tell_losses(&losses, "an administrator asked for an unclean election");
-        Ok(replies)
+        let candidates = |catalog: &Catalog| unled_of(catalog.image(), &asked, |node| self.may_begin(node));
+        loop {
+            let unled = candidates(&self.catalog());
+            let reaches = self.query_logs(&unled).await;
+            let decide = |catalog: &Catalog| {
+                // A replica that returned during the wait may have the longest log.
+                if candidates(catalog) != unled {
+                    return (Vec::new(), None);
+                }
+                let context =
+                    Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
+                let (decision, losses) =
+                    self.with_survivors(&reaches, |survivors| elect_unclean(context, &asked, survivors));
+                (decision.records, Some((decision.replies, losses)))
+            };
+            if let Some((replies, losses)) = retry(&self, Cause::Unclean, deadline, decide).await? {
+                self.tell_losses(&losses, "an administrator asked for an unclean election");
+                return Ok(replies);
+            }
+        }
     }
 
     /// Whether a broker may be given something to lead: it is there, and does not stop.

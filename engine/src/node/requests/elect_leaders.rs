@@ -17,7 +17,7 @@ use crate::io::Runtime;
 use crate::metadata::{Operation, Topic};
 use crate::node::control::ControlError;
 use crate::node::core::Core;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::requested_change::{ChangeTimeout, run_within};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -59,12 +59,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let asked: Vec<(Arc<str>, i32)> = topics.iter().flat_map(each).collect();
     let count = asked.len();
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let decided = match request.election_type {
         UNCLEAN => {
-            let elect = |core: Rc<Core<R>>| core.elect_whoever_is_left(asked);
-            call.core.call(CoreId(0), elect).await
+            let elect = move |core: Rc<Core<R>>, deadline| core.elect_whoever_is_left(asked, deadline);
+            call.core.call(CoreId(0), move |core| run_within(core, timeout, elect)).await
         }
-        _ => elect(&call, asked, ChangeTimeout::from_millis(request.timeout_ms)).await,
+        _ => elect(&call, asked, timeout).await,
     };
     let outcomes: Vec<Result<(), Fault>> = match decided {
         Ok(replies) => {
