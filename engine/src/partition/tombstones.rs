@@ -11,13 +11,6 @@
 
 use crate::base::{LeaderEpoch, Offset};
 
-/// The state of the check that a follower requests of the leader's log before it discards its own.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum LeaderCheck {
-    Requested,
-    Passed,
-}
-
 /// What one replica knows about the removal of tombstones and transaction markers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TombstoneGuard {
@@ -27,19 +20,12 @@ pub(crate) struct TombstoneGuard {
     replicated: (LeaderEpoch, Offset),
     /// The whole log was copied from the leader of this epoch.
     source: Option<LeaderEpoch>,
-    /// The check of the leader of this epoch. It is good for one truncation.
-    leader_check: Option<(LeaderEpoch, LeaderCheck)>,
 }
 
 impl TombstoneGuard {
     /// For a log that ends at `log_end` and whose history is unknown.
     pub(crate) fn new(log_end: Offset) -> TombstoneGuard {
-        TombstoneGuard {
-            complete_from: log_end,
-            replicated: (LeaderEpoch(-1), Offset::ZERO),
-            source: None,
-            leader_check: None,
-        }
+        TombstoneGuard { complete_from: log_end, replicated: (LeaderEpoch(-1), Offset::ZERO), source: None }
     }
 
     /// For the same log after a truncation or an adopted segment moved its end.
@@ -61,14 +47,6 @@ impl TombstoneGuard {
     /// Whether the whole log was copied from the leader of `epoch`.
     pub(crate) fn is_copied_from(&self, epoch: LeaderEpoch) -> bool {
         self.source == Some(epoch)
-    }
-
-    pub(crate) fn leader_check(&self, epoch: LeaderEpoch) -> Option<LeaderCheck> {
-        self.leader_check.filter(|(checked, _)| *checked == epoch).map(|(_, check)| check)
-    }
-
-    pub(crate) fn set_leader_check(&mut self, epoch: LeaderEpoch, check: LeaderCheck) {
-        self.leader_check = Some((epoch, check));
     }
 
     /// Tombstones or markers below `end` may be missing.

@@ -1,4 +1,4 @@
-//! Tracks the repair of one core's corrupt replicas, and the checks that it runs for other brokers.
+//! Tracks the repairs and rebuilds of one core's replicas, and the checks that it runs for other brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +19,22 @@ struct PartitionRepair {
     missing_on: BTreeSet<(Offset, NodeId)>,
 }
 
+/// How far the rebuild of a replica has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RebuildStage {
+    /// Replication cannot continue until the leader has verified its log.
+    AwaitingLeader,
+    /// The leader is intact. That permits one discard or truncation.
+    LeaderIntact,
+    Discarding,
+}
+
 /// The repair state of one core.
 #[derive(Default)]
 pub(crate) struct RepairTracker {
     corrupt: BTreeMap<PartitionKey, PartitionRepair>,
-    /// Replicas that are about to discard their log, with the leader epoch in which their source was verified.
-    discarding: BTreeMap<PartitionKey, LeaderEpoch>,
+    /// Each rebuild, with the epoch of the leader that will supply the new log.
+    rebuilds: BTreeMap<PartitionKey, (LeaderEpoch, RebuildStage)>,
     verifying: BTreeSet<(PartitionKey, NodeId)>,
 }
 
@@ -64,23 +74,55 @@ impl RepairTracker {
         self.corrupt.get(&key).is_some_and(|repair| repair.missing_on.contains(&(offset, peer)))
     }
 
-    /// Returns false if the log is already being discarded, or repair in place has resumed.
+    /// Forgets the rebuilds that wait for a leader which has been replaced.
+    pub(crate) fn expire_rebuilds(&mut self, leader_epoch: impl Fn(PartitionKey) -> Option<LeaderEpoch>) {
+        self.rebuilds.retain(|key, (epoch, stage)| {
+            *stage == RebuildStage::Discarding || leader_epoch(*key) == Some(*epoch)
+        });
+    }
+
+    pub(crate) fn awaits_leader(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.rebuilds.get(&key) == Some(&(epoch, RebuildStage::AwaitingLeader))
+    }
+
+    pub(crate) fn record_leader_intact(&mut self, key: PartitionKey, epoch: LeaderEpoch) {
+        if self.awaits_leader(key, epoch) {
+            self.rebuilds.insert(key, (epoch, RebuildStage::LeaderIntact));
+        }
+    }
+
+    /// Uses up the verification of the leader of `epoch`. If there is none, returns false and starts waiting for one.
+    pub(crate) fn take_verification(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        let is_intact = self.rebuilds.get(&key) == Some(&(epoch, RebuildStage::LeaderIntact));
+        if is_intact {
+            self.rebuilds.remove(&key);
+        } else if !self.is_discarding(key) {
+            self.rebuilds.insert(key, (epoch, RebuildStage::AwaitingLeader));
+        }
+        is_intact
+    }
+
+    fn is_discarding(&self, key: PartitionKey) -> bool {
+        matches!(self.rebuilds.get(&key), Some((_, RebuildStage::Discarding)))
+    }
+
+    /// Returns false if the log is already being discarded.
     pub(crate) fn begin_discard(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
-        let begins = self.has_stalled(key) && !self.discarding.contains_key(&key);
+        let begins = !self.is_discarding(key);
         if begins {
-            self.discarding.insert(key, epoch);
+            self.rebuilds.insert(key, (epoch, RebuildStage::Discarding));
         }
         begins
     }
 
     pub(crate) fn end_discard(&mut self, key: PartitionKey) {
-        self.discarding.remove(&key);
+        self.rebuilds.remove(&key);
         self.corrupt.remove(&key);
     }
 
     /// Whether to refuse the leader of `epoch`, which would add this replica to the ISR for records that it is about to discard.
     pub(crate) fn refuses_replication(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
-        self.discarding.get(&key).is_some_and(|verified_in| epoch > *verified_in)
+        matches!(self.rebuilds.get(&key), Some((from, RebuildStage::Discarding)) if epoch >= *from)
     }
 
     /// Returns false if the same check is running, or too many others. The peer repeats its request.

@@ -3,7 +3,6 @@
 use super::state::Shard;
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
 use crate::io::Disk;
-use crate::partition::tombstones::LeaderCheck;
 use crate::replica::Tombstones;
 
 impl<D: Disk> Shard<D> {
@@ -33,18 +32,6 @@ impl<D: Disk> Shard<D> {
             && partition.producers.open_len() == 0
         {
             partition.tombstones.note_empty(epoch);
-        }
-    }
-
-    /// How far the check of the log of the leader of `epoch` is; `None` if none was requested.
-    pub(crate) fn leader_check(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<LeaderCheck> {
-        self.inner.state.borrow().by_key(key)?.tombstones.leader_check(epoch)
-    }
-
-    pub(crate) fn set_leader_check(&self, key: PartitionKey, epoch: LeaderEpoch, check: LeaderCheck) {
-        let mut state = self.inner.state.borrow_mut();
-        if let Some(partition) = state.slot(key).and_then(|slot| state.partition(slot)) {
-            partition.tombstones.set_leader_check(epoch, check);
         }
     }
 

@@ -195,9 +195,7 @@ impl<R: Runtime> Core<R> {
                 Ok(Word::VerifyLog(request)) => {
                     self.runtime.spawn(self.clone().handle_verify_log((from, core), request))
                 }
-                Ok(Word::LogVerified(response)) => {
-                    self.runtime.spawn(self.clone().handle_log_verified(from, response))
-                }
+                Ok(Word::LogVerified(response)) => self.handle_log_verified(from, &response),
                 Ok(Word::Given(given)) => self.runtime.spawn(self.clone().put_back((from, core), given)),
                 Err(error) => {
                     tracing::warn!(broker = from.0, %error, "another broker says what this version does not know")

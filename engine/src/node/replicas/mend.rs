@@ -31,6 +31,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.sleep(ASKED_EVERY).await;
             let corrupt = self.shard.ranges_to_repair();
             self.replicas.repairs.borrow_mut().retain(|key| corrupt.contains_key(key));
+            self.replicas.repairs.borrow_mut().expire_rebuilds(|key| self.shard.leader_epoch(key));
             // Rotate, so that partitions that cannot be repaired do not starve the others.
             let rotated = corrupt.iter().cycle().skip(round * RANGES_AT_ONCE % corrupt.len().max(1));
             for (key, ranges) in rotated.take(RANGES_AT_ONCE.min(corrupt.len())) {
@@ -56,7 +57,7 @@ impl<R: Runtime> Core<R> {
         let range = &ranges[attempt / peers.len() % ranges.len()];
         self.request_range(peers[attempt % peers.len()], key, range);
         if self.replicas.repairs.borrow().has_stalled(key) {
-            self.request_verification(key, range.first, &peers);
+            self.find_rebuild_source(key, range.first, &peers);
         }
     }
 

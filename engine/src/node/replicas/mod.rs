@@ -7,12 +7,11 @@
 //! | `stream` | what leaves for one core of another broker |
 //! | `follow` | what becomes of copies that come |
 //! | `answer` | when their leader is told of that |
-//! | `continuity` | a follower discards a log that the copies cannot continue |
 //! | `data_loss` | what happens when a replica turns out to lack committed records |
 //! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
-//! | `rebuild` | when a corrupt replica is discarded and replicated again |
+//! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
 //! | `counts` | how many partitions lack a leader or in-sync replicas |
 //! | `survey` | keeps that up for the pages of the broker |
 //!
@@ -20,7 +19,6 @@
 //! answered. Followers may have what their leader loses; `shard/replicate` says why that harms nobody.
 
 mod answer;
-mod continuity;
 pub(crate) mod counts;
 mod data_loss;
 pub(crate) mod delete;

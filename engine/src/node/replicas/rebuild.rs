@@ -1,8 +1,9 @@
-//! Rebuilds a corrupt replica that cannot be repaired in place, for example because its peers have compacted the range.
+//! Rebuilds a replica that is corrupt beyond repair in place, or stale: it may have missed tombstones or transaction markers.
 //!
 //! 1. An in-sync peer reads its whole log from disk and reports that it is intact.
-//! 2. One metadata change makes that peer the leader and removes the corrupt replica from the ISR.
-//! 3. The corrupt replica discards its log and catches up like a new replica.
+//! 2. For a corrupt replica, one metadata change makes that peer the leader and removes the replica from the ISR. A stale replica
+//!    skips this step: it already lags behind that leader, and a new epoch would restart the rebuilds of other followers.
+//! 3. The replica discards its log and catches up like a new replica.
 //!
 //! Without step 1, two replicas that are corrupt in different places could destroy the only copy of a record. The whole log is
 //! replaced because a mix of two compacted logs can hold a record without the tombstone or abort marker that cancels it. After a
@@ -11,7 +12,7 @@
 use std::rc::Rc;
 
 use super::state::Place;
-use crate::base::{NodeId, Offset, PartitionKey};
+use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::controller::ReplicaRebuild;
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
@@ -20,37 +21,121 @@ use crate::node::cluster::changed::Cause;
 use crate::node::cluster::word::Word;
 use crate::node::core::Core;
 use crate::peer::Protocols;
-use crate::replica::{LogCondition, VerifyLogRequest, VerifyLogResponse};
-use crate::shard::FetchError;
+use crate::replica::{
+    Continuity, Copy, LogCondition, Manner, Tombstones, VerifyLogRequest, VerifyLogResponse, What,
+};
+use crate::shard::{FetchError, ReplicaEnds};
+
+/// Why a replica is rebuilt.
+#[derive(Clone, Copy)]
+enum RebuildCause {
+    Corrupt(ReplicaRebuild),
+    Stale { leader_log_start: Offset },
+}
 
 impl<R: Runtime> Core<R> {
+    /// Prepares the log for the batches of a copy. The error is the response to the leader if they must not be appended.
+    pub(super) async fn prepare_append(self: &Rc<Self>, copy: &Copy, ends: &ReplicaEnds) -> Result<(), What> {
+        let Copy { key, epoch, .. } = *copy;
+        let is_empty = ends.log_start == ends.log_end;
+        if is_empty {
+            self.shard.note_empty_follower(key, epoch);
+        }
+        match Continuity::of(copy, || self.shard.is_copied_from(key, epoch)) {
+            Continuity::Append => Ok(()),
+            Continuity::RestartAt(base) => {
+                // Boxed because it is rare, and its state would be copied for every message.
+                if let Err(error) = Box::pin(self.shard.reset_log(key, base, epoch)).await {
+                    tracing::warn!(partition = %key, %error, "failed to restart a log at its leader's first batch; the leader will retry");
+                    return Err(What::Refused);
+                }
+                self.shard.note_empty_follower(key, epoch);
+                Ok(())
+            }
+            Continuity::Rebuild => {
+                if is_empty || self.ensure_leader_intact(copy) {
+                    self.start_rebuild(key, epoch, RebuildCause::Stale { leader_log_start: copy.log_start });
+                }
+                Err(What::Refused)
+            }
+        }
+    }
+
+    /// Whether to refuse a copy without batches until the leader's log is verified: it would truncate committed records of a
+    /// compacted log, or a check is pending. Refusing such probes makes the leader back off instead of resending batches.
+    pub(super) fn awaits_leader_check(&self, copy: &Copy) -> bool {
+        let Copy { key, epoch, before, from, .. } = *copy;
+        if !copy.records.is_empty() {
+            return false;
+        }
+        let truncates_committed = copy.manner == Manner::Cut
+            && copy.tombstones != Tombstones::Complete
+            && self.shard.agreed_end(key, before, from) < self.shard.committed_end(key)
+            && self.committed_divergence(copy).is_none();
+        let is_pending = self.replicas.repairs.borrow().awaits_leader(key, epoch);
+        (truncates_committed || is_pending) && !self.ensure_leader_intact(copy)
+    }
+
+    /// Whether the leader has read its whole log and found it intact. If not, asks it to.
+    fn ensure_leader_intact(&self, copy: &Copy) -> bool {
+        let Copy { key, epoch, log_start, .. } = *copy;
+        if self.replicas.repairs.borrow_mut().take_verification(key, epoch) {
+            return true;
+        }
+        if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
+            tracing::info!(suppressed, partition = %key, "a lagging replica needs a rebuild; waiting until the leader has verified or repaired its log");
+        }
+        let catalog = self.catalog();
+        if let Some(state) = catalog.image().partition(key)
+            && let Some(leader) = state.leader.filter(|_| state.leader_epoch == epoch)
+        {
+            self.request_verification(
+                (leader, catalog.image().core_on(leader, state)),
+                key,
+                epoch,
+                log_start,
+            );
+        }
+        false
+    }
+
     /// Asks the peers that could be the source of a rebuild to check their logs. A leader asks all of them, because it also needs
     /// to know whether any replica has the range.
-    pub(super) fn request_verification(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[Place]) {
+    pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[Place]) {
         let catalog = self.catalog();
         let Some(state) = catalog.image().partition(key) else {
             return;
         };
         let epoch = state.leader_epoch;
-        let request =
-            VerifyLogRequest { key, epoch, corrupt_offset, high_watermark: self.shard.committed_end(key) };
         for &peer in peers {
             let rebuild = ReplicaRebuild { key, epoch, corrupt: self.node.id, source: peer.0 };
             if self.node.leads(state) || rebuild_record(&catalog, &rebuild).is_some() {
-                self.send_verification_message(peer, &Word::VerifyLog(request));
+                self.request_verification(peer, key, epoch, corrupt_offset);
             }
         }
     }
 
-    /// A lost message only delays the rebuild: the request is repeated while the replica is corrupt.
-    pub(super) fn send_verification_message(&self, peer: Place, message: &Word) {
+    fn request_verification(
+        &self,
+        peer: Place,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        corrupt_offset: Offset,
+    ) {
+        let high_watermark = self.shard.committed_end(key);
+        let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark };
+        self.send_verification_message(peer, &Word::VerifyLog(request));
+    }
+
+    /// A lost message only delays the rebuild, because the request is repeated.
+    fn send_verification_message(&self, peer: Place, message: &Word) {
         self.connect(peer);
         if self.peers.protocol_to(peer) >= Protocols::REPLICA_RECOVERY {
             let _ = self.peers.send_to(peer, message.encode());
         }
     }
 
-    /// Checks the local replica for a peer whose own is corrupt.
+    /// Checks the local replica for a peer that needs a rebuild.
     pub(in crate::node) async fn handle_verify_log(self: Rc<Self>, peer: Place, request: VerifyLogRequest) {
         if !self.replicas.repairs.borrow_mut().begin_verification(request.key, peer.0) {
             return;
@@ -85,46 +170,66 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Starts the rebuild if the peer is intact.
-    pub(in crate::node) async fn handle_log_verified(
-        self: Rc<Self>,
+    /// If the peer is intact, a corrupt replica is rebuilt now, and a stale one on the leader's next attempt to replicate.
+    pub(in crate::node) fn handle_log_verified(
+        self: &Rc<Self>,
         source: NodeId,
-        response: VerifyLogResponse,
+        response: &VerifyLogResponse,
     ) {
         let VerifyLogRequest { key, epoch, .. } = response.request;
-        if response.condition == LogCondition::Intact {
-            self.note_intact(key, epoch, source);
+        let mut repairs = self.replicas.repairs.borrow_mut();
+        repairs.record_response(source, response);
+        if response.condition != LogCondition::Intact {
+            return;
         }
-        {
-            let mut repairs = self.replicas.repairs.borrow_mut();
-            repairs.record_response(source, &response);
-            if response.condition != LogCondition::Intact || !repairs.begin_discard(key, epoch) {
-                return;
-            }
+        if self.catalog().image().partition(key).is_some_and(|state| state.leader == Some(source)) {
+            repairs.record_leader_intact(key, epoch);
         }
-        let rebuilt =
-            self.leave_isr_and_discard(ReplicaRebuild { key, epoch, corrupt: self.node.id, source }).await;
-        self.replicas.repairs.borrow_mut().end_discard(key);
-        if let Err(error) = rebuilt {
-            tracing::warn!(partition = %key, error, "failed to start rebuilding a corrupt replica; retrying");
+        if repairs.has_stalled(key) {
+            drop(repairs);
+            let rebuild = ReplicaRebuild { key, epoch, corrupt: self.node.id, source };
+            self.start_rebuild(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild));
         }
     }
 
-    async fn leave_isr_and_discard(self: &Rc<Self>, rebuild: ReplicaRebuild) -> Result<(), String> {
-        let has_left = self.change_surely(Cause::Corrupt(rebuild.corrupt), move |catalog| {
-            let record = rebuild_record(catalog, &rebuild);
-            let leaves = record.is_some();
-            (record.into_iter().collect(), leaves)
-        });
-        if !has_left.await.map_err(|error| error.to_string())? {
-            return Ok(());
+    /// Runs steps 2 and 3 in a task, so that other partitions keep replicating. The leader of `epoch` supplies the new log.
+    fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
+        if !self.replicas.repairs.borrow_mut().begin_discard(key, epoch) {
+            return;
         }
-        self.shard.discard_log(rebuild.key, rebuild.next_epoch()).await.map_err(|error| error.to_string())?;
-        tracing::warn!(
-            partition = %rebuild.key,
-            leader = rebuild.source.0,
-            "discarded a corrupt replica that could not be repaired in place; rebuilding it from the intact leader"
-        );
+        let core = self.clone();
+        self.runtime.spawn(async move {
+            if let Err(error) = core.discard_replica(key, epoch, cause).await {
+                tracing::warn!(partition = %key, error, "failed to start rebuilding a replica; retrying");
+            }
+            core.replicas.repairs.borrow_mut().end_discard(key);
+        });
+    }
+
+    async fn discard_replica(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        cause: RebuildCause,
+    ) -> Result<(), String> {
+        let (start, reason) = match cause {
+            RebuildCause::Stale { leader_log_start } => {
+                (leader_log_start, "it may have missed tombstones or transaction markers")
+            }
+            RebuildCause::Corrupt(rebuild) => {
+                let has_left = self.change_surely(Cause::Corrupt(rebuild.corrupt), move |catalog| {
+                    let record = rebuild_record(catalog, &rebuild);
+                    let leaves = record.is_some();
+                    (record.into_iter().collect(), leaves)
+                });
+                if !has_left.await.map_err(|error| error.to_string())? {
+                    return Ok(());
+                }
+                (Offset::ZERO, "it is corrupt and could not be repaired in place")
+            }
+        };
+        self.shard.discard_log(key, start, epoch).await.map_err(|error| error.to_string())?;
+        tracing::warn!(partition = %key, "rebuilding a replica from the leader: {reason}");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The storage side of rebuilding a replica: the source verifies its log, and the corrupt replica discards its own.
+//! The storage side of rebuilding a replica: the source verifies its log, and the other replica discards its own.
 
 use super::examine::Look;
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
@@ -57,13 +57,18 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Replaces a follower's log with the empty log of a new replica. The caller has made sure that the leader of `epoch` is intact
-    /// and that this replica cannot be elected. Do not drop the future before it completes.
+    /// Replaces a follower's log with an empty one at `start`. The caller has made sure that the leader of `epoch` is intact. Do not
+    /// drop the future before it completes.
     ///
     /// # Errors
     /// As [`Shard::cut`].
-    pub(crate) async fn discard_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<(), CutError> {
-        self.reset_log(key, Offset::ZERO, epoch).await?;
+    pub(crate) async fn discard_log(
+        &self,
+        key: PartitionKey,
+        start: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<(), CutError> {
+        self.reset_log(key, start, epoch).await?;
         // The rebuilt segments reuse file names, so neither checkpoint should describe the old ones.
         for _ in 0..CHECKPOINTS {
             self.take_checkpoint().await?;
