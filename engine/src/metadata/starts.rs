@@ -1,7 +1,8 @@
 //! The broker incarnations that ran on this data directory.
 //!
 //! An incarnation is recorded here before it registers. If the cluster's metadata names one that is not, the directory was restored
-//! from a copy made before that start.
+//! from a copy made before that start, or an older release that does not write this file ran on it. The two look the same, because a
+//! restored directory also receives the later registration from the quorum.
 //!
 //! **File** `meta/starts`, replaced atomically:
 //!

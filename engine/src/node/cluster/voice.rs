@@ -241,8 +241,8 @@ impl<R: Runtime> Core<R> {
         if is_rolled_back && let Some(suppressed) = self.log_limiter.admit(now) {
             tracing::warn!(
                 suppressed,
-                "the data directory is older than this broker's last registration, so it was restored from a copy; the broker \
-                 does not vote in the metadata quorum until it has compared its log with the other voters"
+                "the data directory has no record of this broker's last registration: it was restored from a copy, or last used by an \
+                 older release. The broker does not vote in the metadata quorum until it has compared its log with the other voters"
             );
         }
         let own = RestartedVoter { last: voter.last(), voters: voter.voter_set(), is_rolled_back };
