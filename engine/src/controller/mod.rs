@@ -24,6 +24,7 @@ mod membership;
 mod move_to_core;
 mod names;
 mod placement;
+mod quarantine;
 mod reassign;
 mod rebuild;
 mod room;
@@ -50,6 +51,7 @@ pub use membership::{
 };
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
+pub use quarantine::quarantine_records;
 pub use reassign::{Reassign, finish_moves, raise_replication, reassign};
 pub use rebuild::ReplicaRebuild;
 pub use start::{Start, start_records};

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::base::{CoreId, NodeId};
 use crate::config::{BrokerSettings, Listener};
-use crate::metadata::{Partition, ReplicaKey};
+use crate::metadata::{Image, Partition, ReplicaKey};
 use crate::node::clients::Clients;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::standing::Standing;
@@ -59,6 +59,11 @@ impl Node {
     #[must_use]
     pub fn replica_key(&self) -> ReplicaKey {
         ReplicaKey { node: self.id, directory: self.directory }
+    }
+
+    /// Whether this broker runs as one of several in a cluster.
+    pub(super) fn has_peers(&self, image: &Image) -> bool {
+        !self.read_only && image.sessions().any(|(other, _)| other != self.id)
     }
 
     /// Whether this broker has a replica of it.

@@ -360,6 +360,12 @@ impl<D: Disk> Partition<D> {
         !self.settings.is_relaxed() || self.relaxed_records + records >= self.settings.flush_messages
     }
 
+    /// Whether it is quarantined until a leader says where its log ends. Its files may hold records that recovery lost track of, so
+    /// they must not be trimmed or deleted.
+    pub(crate) fn is_quarantined_follower(&self) -> bool {
+        self.fenced && self.role == Role::Follows
+    }
+
     /// Whether it is damaged, fenced or offline.
     pub(crate) fn is_flawed(&self) -> bool {
         self.fenced || self.offline || !self.damages.is_empty()

@@ -97,7 +97,9 @@ impl<D: Disk> Shard<D> {
         let slots: Vec<u32> = {
             let state = self.inner.state.borrow();
             // One that rests is in its segments, and whoever holds it may not come back.
-            let unsealed = |p: &Partition<D>| !p.segment.sealed && !p.offline && !p.rests();
+            let unsealed = |p: &Partition<D>| {
+                !p.segment.sealed && !p.offline && !p.rests() && !p.is_quarantined_follower()
+            };
             let of = |(slot, p): (usize, &Option<Box<_>>)| {
                 p.as_deref().is_some_and(unsealed).then_some(slot as u32)
             };

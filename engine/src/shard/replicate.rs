@@ -138,6 +138,12 @@ impl<D: Disk> Shard<D> {
         self.inner.state.borrow().by_key(key).is_some_and(|partition| partition.fenced)
     }
 
+    /// The partitions that recovery quarantined and that wait for a leader.
+    pub(crate) fn quarantined_followers(&self) -> Vec<PartitionKey> {
+        let state = self.inner.state.borrow();
+        state.partitions.iter().flatten().filter(|p| p.is_quarantined_follower()).map(|p| p.key).collect()
+    }
+
     /// Whether a file of a partition cannot be written: it takes no appends until it was.
     #[must_use]
     pub fn has_failed_file(&self, key: PartitionKey) -> bool {

@@ -2,6 +2,8 @@
 
 #[path = "corruption/fixture.rs"]
 mod fixture;
+#[path = "corruption/only_copy.rs"]
+mod only_copy;
 
 use std::time::Duration;
 
@@ -138,18 +140,15 @@ fn files_that_stop_a_standalone_broker_heal() {
 }
 
 #[test]
-fn a_broker_with_the_only_copy_does_not_start_without_its_journal() {
-    let mut cluster = cluster(1, "delete");
-    write(&cluster, "only", None);
-    let victim = cluster.leader(TOPIC).unwrap();
-    cluster.kill(victim);
-    let disk = cluster.universe.machine(victim);
-    for journal in disk.file_names(|name| name.contains("journal-")) {
-        disk.edit_file(&journal, |bytes| bytes[..2 * BLOCK].fill(0xEE));
-    }
-    let start = cluster.starts_as(victim, id(victim));
-    let error = cluster.universe.run_until(victim, async move { start.join().await }).err().unwrap();
-    assert!(error.contains("neither the header nor the first frame"), "{error}");
+fn an_unreadable_swap_file_heals() {
+    let mut baseline = Baseline::new(stop);
+    let (victim, swap) = (baseline.victim, FileName::new(format!("{}/swap", baseline.core_dir)));
+    let segment = baseline.files(&baseline.partition_dir, ".log").remove(1);
+    fixture::interrupt_swap(&baseline.cluster, victim, &swap, &segment);
+    baseline.disks[victim] = baseline.disk().snapshot_disk();
+    baseline.check_heals("unreadable swap", |disk| {
+        disk.faults(|faults| faults.bad_blocks = [(swap, [0].into())].into());
+    });
 }
 
 #[test]

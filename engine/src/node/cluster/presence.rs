@@ -25,7 +25,9 @@ use super::reachability::watch_reachability;
 use super::unflushed::track_unflushed;
 use super::word::Word;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
-use crate::controller::{Life, ends_life, fence_records, prefer_records, register_records};
+use crate::controller::{
+    Life, ends_life, fence_records, prefer_records, quarantine_records, register_records,
+};
 use crate::io::Runtime;
 use crate::metadata::{BrokerSession, Image, read_unflushed};
 use crate::node::catalog::Catalog;
@@ -62,6 +64,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.clone().copy_ahead()),
             self.runtime.start(self.clone().tend_followers()),
             self.runtime.start(self.clone().mend_damage()),
+            self.runtime.start(self.clone().resolve_quarantine(life.session)),
             self.runtime.start(self.clone().remove_left_replicas()),
         ];
         if self.id == CoreId(0) {
@@ -133,6 +136,11 @@ impl<R: Runtime> Core<R> {
     /// `stored` is the metadata that the data directory held at startup.
     async fn keep_registered(self: Rc<Self>, life: Life, stored: Rc<Catalog>) {
         let lacking = self.lacking().await;
+        let mut quarantined = Vec::new();
+        for core in (0..self.node.cores).map(CoreId) {
+            quarantined
+                .extend(self.call(core, |core| async move { core.shard.quarantined_followers() }).await);
+        }
         let mut was_relaxed = read_unflushed(&self.disk).await.unwrap_or_default();
         // A topic may have been made durable while this broker was down.
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
@@ -142,6 +150,12 @@ impl<R: Runtime> Core<R> {
         loop {
             let followed = self.followed.wait();
             let next = |catalog: &Catalog| {
+                if catalog.image().incarnation(life.node) != Some(life.session.incarnation) {
+                    let offline = quarantine_records(catalog.image(), life.node, &quarantined);
+                    if !offline.is_empty() {
+                        return offline;
+                    }
+                }
                 let is_relaxed = |id| {
                     was_relaxed.contains(&id)
                         || catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed())

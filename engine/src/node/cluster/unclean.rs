@@ -121,12 +121,7 @@ impl<R: Runtime> Core<R> {
     fn with_survivors<T>(&self, reaches: &ReplicaLogs, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
         decide(Survivors {
             is_there: &|node| self.may_begin(node),
-            reach: &|key, node| {
-                reaches
-                    .get(&(key, node))
-                    .filter(|log| log.is_writable)
-                    .map(|log| (log.last_epoch, log.log_end))
-            },
+            reach: &|key, node| reaches.get(&(key, node)).map(|log| (log.last_epoch, log.log_end)),
         })
     }
 

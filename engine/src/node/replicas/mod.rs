@@ -11,6 +11,7 @@
 //! | `doubt` | what a leader does not deny while another may have taken its place |
 //! | `delete` | records are deleted on all in-sync replicas |
 //! | `mend` | what is damaged here is put back from others |
+//! | `quarantine` | when an only copy that may have lost records returns to service |
 //! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
 //! | `counts` | how many partitions lack a leader or in-sync replicas |
 //! | `survey` | keeps that up for the pages of the broker |
@@ -25,6 +26,7 @@ pub(crate) mod delete;
 mod doubt;
 pub(crate) mod follow;
 pub(crate) mod mend;
+mod quarantine;
 mod rebuild;
 pub(crate) mod role;
 pub(crate) mod state;

@@ -25,10 +25,11 @@ impl<R: Runtime> Core<R> {
     /// again then, and the rest once it is known how far the others are.
     pub(in crate::node) fn begin_roles(self: &Rc<Self>) {
         let catalog = self.catalog();
+        let has_peers = self.node.has_peers(catalog.image());
         for entry in catalog.topics() {
             for key in self.own_partitions(entry) {
                 let state = &entry.topic.partitions[key.index as usize];
-                if state.replicas.len() > 1 {
+                if state.replicas.len() > 1 || has_peers && self.shard.is_fenced(key) {
                     if !planted(Bug::ShowAllAfterRestart) {
                         self.shard.hide(key);
                     }
@@ -56,7 +57,8 @@ impl<R: Runtime> Core<R> {
         }
         if state.replicas.len() == 1 {
             self.replicas.led.borrow_mut().remove(&key);
-            return self.shard.set_role(key, Role::Alone, epoch);
+            let is_offline = self.shard.is_fenced(key) && self.shard.follows(key, epoch);
+            return self.shard.set_role(key, if is_offline { Role::Follows } else { Role::Alone }, epoch);
         }
         if !self.node.leads(state) || !self.is_registered(image) {
             if state.unclean_epoch > self.shard.leader_epoch(key) && !planted(Bug::KeepShown) {

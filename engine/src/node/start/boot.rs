@@ -180,10 +180,14 @@ fn settings_of(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
     broker.with_stored(all, this).0
 }
 
-/// Recovery may give up records only if every partition on this broker has a complete replica on another one.
+/// A cluster member starts despite lost records, so that its replicated partitions can heal.
 fn loss_policy(node: &Node, image: &Image) -> LossPolicy {
     let mut hosted = image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.holds(state));
-    let is_replicated = image.sessions().any(|(other, _)| other != node.id)
-        && hosted.all(|(_, state)| state.eligible().any(|other| other != node.id));
-    if is_replicated && !node.read_only { LossPolicy::Replicate } else { LossPolicy::Refuse }
+    if !node.has_peers(image) {
+        LossPolicy::Refuse
+    } else if hosted.all(|(_, state)| state.eligible().any(|other| other != node.id)) {
+        LossPolicy::Replicate
+    } else {
+        LossPolicy::Preserve
+    }
 }

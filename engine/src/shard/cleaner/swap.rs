@@ -23,6 +23,7 @@ use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::partition::cursors::Cursors;
 use crate::partition::hosted::SwapState;
 use crate::partition::stored::PartitionState;
+use crate::shard::recovery::error::LossPolicy;
 use crate::shard::state::Shard;
 
 /// The files that compaction writes for a segment. Snapshots of producers stay as they are.
@@ -87,8 +88,15 @@ async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     disk.sync_dir(&dir).await
 }
 
+/// The `swap` files that recovery found. They must stay in place until a checkpoint holds the recovered states.
+#[derive(Default)]
+pub(crate) struct SwapFiles {
+    pub(crate) finished: Vec<FileName>,
+    pub(crate) corrupt: Vec<FileName>,
+}
+
 /// Finishes, or undoes, what compaction was at when each core died, and makes the states of the partitions
-/// say so. The files that told of it are returned: remove them once a checkpoint holds the states.
+/// say so.
 ///
 /// # Errors
 /// The disk's. Nothing is decided by then that another try would not decide again.
@@ -96,13 +104,32 @@ pub(crate) async fn recover_swaps<D: Disk>(
     disk: &D,
     cores: impl Iterator<Item = CoreId>,
     states: &mut FxHashMap<PartitionKey, (CoreId, PartitionState)>,
-) -> DiskResult<Vec<FileName>> {
-    let mut told = Vec::new();
+    policy: LossPolicy,
+) -> DiskResult<SwapFiles> {
+    let mut files = SwapFiles::default();
+    let may_heal = policy != LossPolicy::Refuse;
     for core in cores {
         let name = swap_file(core);
-        let Some(bytes) = disk.read_small(&name, SWAP_BYTES_MAX).await? else { continue };
-        let swap = match Swap::decode(&bytes) {
+        let decoded = match disk.read_small(&name, SWAP_BYTES_MAX).await {
+            Ok(None) => continue,
+            Ok(Some(bytes)) => Swap::decode(&bytes).map_err(|error| error.to_string()),
+            Err(error) if may_heal && matches!(error.fault, DiskFault::Io | DiskFault::TooLarge) => {
+                Err(error.to_string())
+            }
+            Err(error) => return Err(error),
+        };
+        let swap = match decoded {
             Ok(swap) => swap,
+            Err(error) if may_heal => {
+                tracing::error!(file = %name, %error, "failed to read the state of an interrupted compaction; keeping the file aside");
+                let mut own: Vec<_> = states.values_mut().filter(|(owner, _)| *owner == core).collect();
+                own.sort_unstable_by_key(|(_, state)| state.key);
+                for (_, state) in own {
+                    quarantine_if_swapping(disk, state).await?;
+                }
+                files.corrupt.push(name);
+                continue;
+            }
             Err(error) => {
                 tracing::error!(file = %name, %error, "what compaction was at cannot be read: kept aside");
                 disk.rename(&name, &FileName::core_dir(core).join("damaged-swap")).await?;
@@ -110,7 +137,7 @@ pub(crate) async fn recover_swaps<D: Disk>(
                 continue;
             }
         };
-        told.push(name);
+        files.finished.push(name);
         // Of a deleted topic nothing is left to be finished.
         let Some((_, state)) = states.get_mut(&swap.key) else { continue };
         let Some(segment) = swap.segment.as_ref().filter(|_| !planted(Bug::UndoSwap)) else {
@@ -127,7 +154,17 @@ pub(crate) async fn recover_swaps<D: Disk>(
         }
         remove_deleted(disk, &swap).await?;
     }
-    Ok(told)
+    Ok(files)
+}
+
+/// From step 4 on, records may exist only under temporary names, which retention would delete.
+async fn quarantine_if_swapping<D: Disk>(disk: &D, state: &mut PartitionState) -> DiskResult<()> {
+    let entries = disk.list(&FileName::partition_dir(state.key)).await?;
+    if entries.iter().any(|entry| entry.name.base().ends_with(DELETED_SUFFIX)) {
+        tracing::error!(partition = %state.key, "quarantined a partition whose segments compaction was replacing");
+        state.fenced = true;
+    }
+    Ok(())
 }
 
 /// Every batch of the group held when it was rewritten: what was listed of it since is gone with its files.

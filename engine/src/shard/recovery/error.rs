@@ -45,16 +45,18 @@ pub enum RecoveryError {
 /// What recovery does when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LossPolicy {
-    /// Stop the start and change nothing: this broker may have the only copy of a partition.
+    /// Stop the start and change nothing: there is no other broker to heal from.
     Refuse,
     /// Recover what can be read, and quarantine the partitions until their leaders have replicated the rest.
     Replicate,
+    /// As `Replicate`, and keep the old journal files and checkpoints: this broker has the only complete copy of some partition.
+    Preserve,
 }
 
 impl LossPolicy {
     /// Whether recovery continues after this error.
     pub(crate) fn tolerates(self, error: &RecoveryError) -> bool {
-        self == LossPolicy::Replicate
+        self != LossPolicy::Refuse
             && match error {
                 RecoveryError::Disk(error) => error.fault == DiskFault::Io,
                 RecoveryError::NoCheckpoint(_)

@@ -13,13 +13,15 @@
 
 use super::error::{LossPolicy, RecoveryError};
 use super::places::{checkpoints, is_in_place};
-use super::replay::{FrameReader, Included, ReadFrame};
+use super::replay::{FrameReader, Included, ReadFrame, kept_aside};
 use super::replay_file::PassedOver;
 use super::report::RecoveryReport;
 use super::state::Recovery;
 use crate::base::{CoreId, Now, PartitionKey};
-use crate::io::{Disk, DiskResult, IO_BYTES_MAX, WRITER_SHARE};
+use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHARE};
+use crate::journal::file_number;
 use crate::partition::assignment::HostedPartition;
+use crate::shard::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
 use crate::shard::checkpoint::newest::{Newest, newest};
 use crate::shard::state::Shard;
 
@@ -62,7 +64,7 @@ pub async fn recover<D: Disk>(
         None => newest(disk, core, policy).await?,
     };
     let own = hosted.filter(|partition| partition.core == core);
-    let mut recovery = Recovery::assemble(disk, own, [(core, read)].into(), [core], now).await?;
+    let mut recovery = Recovery::assemble(disk, own, [(core, read)].into(), [core], policy, now).await?;
     recovery.run(policy).await?;
     let shard = recovery.shards.remove(&core).expect("it was assembled for this core");
     Ok((shard, recovery.report))
@@ -96,7 +98,8 @@ pub async fn settle_places<D: Disk>(
         };
         return Ok((all.map(own).collect(), None));
     }
-    let mut recovery = Recovery::assemble(disk, hosted.iter().cloned(), found, all.clone(), now).await?;
+    let mut recovery =
+        Recovery::assemble(disk, hosted.iter().cloned(), found, all.clone(), policy, now).await?;
     recovery.run(policy).await?;
     let is_damaged = recovery.report.frames_damaged > 0;
     Ok((
@@ -137,6 +140,9 @@ impl<D: Disk> Recovery<D> {
             self.replay(core, reader).await?;
         }
         self.write_all().await?;
+        if policy == LossPolicy::Preserve {
+            self.preserve_after_loss().await?;
+        }
         self.quarantine_after_loss();
         self.leave_emptied();
         self.remove_cut().await?;
@@ -214,14 +220,39 @@ impl<D: Disk> Recovery<D> {
             }
             self.damaged.insert(passed.file);
         }
-        self.loss = self.loss.take().or(end.loss);
+        self.losses.extend(end.loss.map(|loss| (core, loss)));
+        Ok(())
+    }
+
+    /// Intact journal files hold the records after a gap, and a corrupt checkpoint holds the last block of each partition. Both
+    /// would be overwritten.
+    async fn preserve_after_loss(&mut self) -> DiskResult<()> {
+        for &core in self.losses.keys() {
+            let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
+            self.damaged.extend(names.filter(|name| file_number(name.base()).is_some()));
+            // Copied, not renamed: after a crash here, the next start must detect the same loss.
+            for name in [file_name(core, 0), file_name(core, 1)] {
+                match self.disk.read_small(&name, CHECKPOINT_BYTES_MAX as usize).await {
+                    Ok(Some(bytes)) => {
+                        // The checksum in the name keeps a later recovery from overwriting this copy.
+                        let copy = format!("{}.{:08x}", kept_aside(&name), crc32c::crc32c(&bytes));
+                        self.disk.replace(&FileName::new(copy), bytes).await?;
+                    }
+                    Ok(None) => {}
+                    Err(error) if matches!(error.fault, DiskFault::Io | DiskFault::TooLarge) => {
+                        tracing::warn!(%error, "failed to keep a copy of an unreadable checkpoint");
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
         Ok(())
     }
 
     /// The missing frames may have held records of any partition. The new checkpoints store the quarantine, so it survives a
     /// second crash before the cluster has learned of the loss.
     fn quarantine_after_loss(&mut self) {
-        let Some(cause) = self.loss.take() else { return };
+        let Some((_, cause)) = self.losses.pop_first() else { return };
         self.has_void = true;
         for shard in self.shards.values() {
             for partition in shard.inner.state.borrow_mut().partitions.iter_mut().flatten() {
@@ -242,7 +273,7 @@ impl<D: Disk> Recovery<D> {
         tracing::error!(
             partitions,
             cause,
-            "recovery is incomplete; missing records will be replicated from other brokers"
+            "recovery is incomplete; replicated partitions will heal from other brokers, and the others stay offline"
         );
     }
 

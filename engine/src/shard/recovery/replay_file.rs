@@ -172,7 +172,7 @@ pub(crate) async fn open_journal<D: Disk>(
     handle: &D::File,
     policy: LossPolicy,
 ) -> Result<Opened, RecoveryError> {
-    let is_corrupt = |block: &[u8]| policy == LossPolicy::Replicate && FileHeader::has_corrupt_version(block);
+    let is_corrupt = |block: &[u8]| policy != LossPolicy::Refuse && FileHeader::has_corrupt_version(block);
     let (header, zeros, unreadable) = match disk.read(handle, 0, BLOCK).await {
         Ok(block) if FileHeader::is_newer(&block) && !is_corrupt(&block) => {
             return Err(RecoveryError::Newer(name.clone()));

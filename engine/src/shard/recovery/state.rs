@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::error::RecoveryError;
+use super::error::{LossPolicy, RecoveryError};
 use super::report::RecoveryReport;
 use crate::base::{Bug, CoreId, Now, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
@@ -38,7 +38,7 @@ pub(super) struct Recovery<D: Disk> {
     /// A journal file that failed holds frames that do not count, or one was kept aside unread.
     pub(super) has_void: bool,
     pub(super) incarnation_max: u64,
-    /// Journal files with damage, or that cannot be read in places, which are kept aside.
+    /// Journal and swap files with damage, or that cannot be read in places, which are kept aside.
     pub(super) damaged: BTreeSet<FileName>,
     /// Cores whose directories hold such files already.
     pub(super) keeps_damaged: BTreeSet<CoreId>,
@@ -53,8 +53,8 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) restated: Vec<PartitionKey>,
     /// A journal has the state of a partition that was to come to its core, and did not.
     pub(super) has_strays: bool,
-    /// Why any partition may lack records, if recovery continued after such an error.
-    pub(super) loss: Option<RecoveryError>,
+    /// Why any partition may lack records, for each core whose recovery continued after such an error.
+    pub(super) losses: BTreeMap<CoreId, RecoveryError>,
     pub(super) report: RecoveryReport,
 }
 
@@ -88,12 +88,13 @@ impl<D: Disk> Recovery<D> {
         hosted: impl Iterator<Item = HostedPartition>,
         old: BTreeMap<CoreId, Newest>,
         new: impl IntoIterator<Item = CoreId>,
+        policy: LossPolicy,
         now: Now,
     ) -> Result<Self, RecoveryError> {
         let (mut checkpoints, mut older, mut passed_over) = (BTreeMap::new(), BTreeSet::new(), 0);
-        let mut loss = None;
+        let mut losses = BTreeMap::new();
         for (core, newest) in old {
-            loss = loss.or(newest.loss);
+            losses.extend(newest.loss.map(|loss| (core, loss)));
             if newest.may_be_older {
                 older.insert(core);
             }
@@ -112,7 +113,7 @@ impl<D: Disk> Recovery<D> {
                 leftovers.extend(older.map(|core| (key, core)));
             }
         }
-        let swaps = recover_swaps(disk, old.keys().copied(), &mut states).await?;
+        let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy).await?;
         let numbers = |f: fn(&Checkpoint) -> u64| old.values().map(f).max().unwrap_or(0);
         let sequence_max = numbers(|c| c.next_sequence.max(1) - 1);
         let incarnation_max = numbers(|c| c.incarnation);
@@ -159,14 +160,14 @@ impl<D: Disk> Recovery<D> {
             frames_max: 0,
             has_void: false,
             incarnation_max,
-            damaged: BTreeSet::new(),
+            damaged: swaps.corrupt.into_iter().collect(),
             keeps_damaged: BTreeSet::new(),
             ended: FxHashSet::default(),
             starts: FxHashMap::default(),
-            swaps,
+            swaps: swaps.finished,
             restated: Vec::new(),
             has_strays: false,
-            loss,
+            losses,
             report: RecoveryReport { passed_over, ..RecoveryReport::default() },
         })
     }

@@ -31,6 +31,9 @@ impl<D: Disk> Shard<D> {
     }
 
     async fn retain(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
+        if self.inner.state.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower()) {
+            return Ok(());
+        }
         // While compaction is at work the next round looks again.
         let Some(slot) = self.tend(key) else { return Ok(()) };
         let retained = self.retain_tended(key, now).await;

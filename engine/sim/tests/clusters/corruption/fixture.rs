@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::base::{Offset, PartitionKey, ProducerEpoch, ProducerId};
+use engine::io::{Disk, FileName};
 use engine::node::Core;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use sim::node::Connection;
@@ -87,6 +88,17 @@ pub(super) fn flip_bit(cluster: &Cluster, machine: usize, text: &str) {
     let mut segments = world.files(|name| name.ends_with(".log")).into_iter().rev();
     let (name, position) = segments.find_map(|(name, bytes)| Some((name, find(&bytes)?))).unwrap();
     world.edit_file(&name, |bytes| bytes[position] ^= 4);
+}
+
+/// Leaves a stopped broker as if compaction had just renamed `segment`, with a corrupt swap file.
+pub(super) fn interrupt_swap(cluster: &Cluster, machine: usize, swap: &FileName, segment: &str) {
+    let (disk, swap) = (cluster.universe.machine(machine).disk(sim::node::POOL_BYTES), swap.clone());
+    let (from, to) = (FileName::new(segment.to_owned()), FileName::new(format!("{segment}.deleted")));
+    cluster.universe.run_until(machine, async move {
+        disk.replace(&swap, vec![0xEE; 64]).await.unwrap();
+        disk.rename(&from, &to).await.unwrap();
+        disk.sync_dir(&to.parent().unwrap()).await.unwrap();
+    });
 }
 
 pub(super) fn elect_preferred(cluster: &Cluster, topic: &'static str, preferred: usize) {

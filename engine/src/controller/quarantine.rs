@@ -1,0 +1,23 @@
+//! Takes a partition offline if recovery has quarantined its only complete copy.
+//!
+//! As the leader, that replica would serve a short log. As the follower of an out-of-sync replica, it would delete segments whose
+//! records exist nowhere else. With no candidate left, neither happens until an unclean election accepts the loss.
+
+use super::eligible::exclude;
+use super::membership::{PARTITIONS_AT_ONCE, next_state};
+use crate::base::{NodeId, PartitionKey};
+use crate::metadata::{Image, MetadataRecord};
+
+/// The next changes that `node` must make before it registers; none once all are made.
+#[must_use]
+pub fn quarantine_records(image: &Image, node: NodeId, quarantined: &[PartitionKey]) -> Vec<MetadataRecord> {
+    let offline = quarantined.iter().filter_map(|&key| {
+        let old = image.partition(key)?;
+        old.eligible().chain(old.last_known_elr.iter().copied()).eq([node]).then(|| {
+            let mut state = next_state(old, Vec::new(), None);
+            exclude(&mut state, node);
+            MetadataRecord::PartitionChanged { key, state }
+        })
+    });
+    offline.take(PARTITIONS_AT_ONCE).collect()
+}
