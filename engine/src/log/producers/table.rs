@@ -472,6 +472,18 @@ mod tests {
     }
 
     #[test]
+    fn a_retry_before_the_last_five_batches_is_out_of_order_unless_sequence_zero_came_first() {
+        for first in [0, 100, i32::MAX - 2] {
+            let sequence = |index| first.wrapping_add(index) & i32::MAX;
+            let batches: Vec<_> = (0..6).map(|index| batch(0, sequence(index), 1, index.into())).collect();
+            let mut table = appended(&batches);
+            assert_eq!(offer(&mut table, batches[1]), duplicate(1, 1));
+            let expected = if first == 0 { old(0, 0, 1) } else { out_of_order(0, sequence(5), first) };
+            assert_eq!(offer(&mut table, batches[0]), expected);
+        }
+    }
+
+    #[test]
     fn a_new_epoch_begins_at_zero_and_fences_the_old_one() {
         let mut table = appended(&[batch(2, 0, 5, 0)]);
         assert_eq!(offer(&mut table, batch(3, 5, 1, 5)), out_of_order(3, -1, 5));

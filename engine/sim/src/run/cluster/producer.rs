@@ -185,7 +185,8 @@ impl Producer {
         let mut asked = Vec::new();
         for batch in batches {
             self.ask_for(&mut connection, batch, random.within(1..TIMEOUT_MS) as i32);
-            // A leader that never saw sequence 0 recognises only the last five batches, and unanswered ones count among them.
+            // Unless the epoch began at sequence 0, a leader recognises only the last five batches, as Kafka does. A batch
+            // whose response was lost can be one of the five.
             if self.first_sequence != 0 {
                 self.taken.borrow_mut().insert(self.relative_sequence(batch));
             }
