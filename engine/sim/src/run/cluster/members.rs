@@ -20,7 +20,6 @@ pub(super) const MEMBERS: usize = 2;
 const GROUP: &str = "members";
 const TOPIC: &str = "t0";
 const VERSION: i16 = 1;
-const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 const HEARTBEAT_MS_MAX: u64 = 800;
 
@@ -29,6 +28,8 @@ struct Member {
     epoch: i32,
     owned: Vec<i32>,
     wants_to_leave: bool,
+    /// After an error or a timeout, KIP-848 requires a full request, which makes the coordinator resend the assignment.
+    last_heartbeat_succeeded: bool,
 }
 
 #[derive(Default)]
@@ -57,6 +58,7 @@ impl GroupMembers {
                 member = Member { epoch: LEAVE_EPOCH, ..Member::default() };
             }
             let body = heartbeat(&brokers, number, &member, &mut random).await;
+            self.0[number].borrow_mut().last_heartbeat_succeeded = false;
             let Some(body) = body.filter(|_| member.epoch != LEAVE_EPOCH) else { continue };
             brokers.story.borrow_mut().beats += 1;
             if let Err(error) = self.apply(number, &body) {
@@ -72,7 +74,9 @@ impl GroupMembers {
             ErrorCode::None if response.member_epoch < member.epoch => {
                 return Err(format!("epoch {} follows epoch {}", response.member_epoch, member.epoch));
             }
-            ErrorCode::None => member.epoch = response.member_epoch,
+            ErrorCode::None => {
+                (member.epoch, member.last_heartbeat_succeeded) = (response.member_epoch, true)
+            }
             // Lost responses can leave a member more than one epoch behind.
             ErrorCode::FencedMemberEpoch => *member = Member::default(),
             code if code.is_retriable() => {}
@@ -104,15 +108,15 @@ async fn heartbeat(
     if leader_epochs(brokers.image(broker)?) != leader_epochs(brokers.newest()?) {
         return None;
     }
-    let (topic_id, joins) = (brokers.newest()?.topic(TOPIC)?.id.0, member.epoch == JOIN_EPOCH);
+    let (topic_id, is_full) = (brokers.newest()?.topic(TOPIC)?.id.0, !member.last_heartbeat_succeeded);
     let owned = member.owned.iter().map(|index| TopicPartitions { topic_id, partitions: vec![*index] });
     let member_id = format!("member-{number}");
     let request = Request {
         group_id: GROUP,
         member_id: &member_id,
         member_epoch: member.epoch,
-        rebalance_timeout_ms: if joins { i32::MAX } else { -1 },
-        subscribed_topic_names: joins.then(|| vec![TOPIC]),
+        rebalance_timeout_ms: if is_full { i32::MAX } else { -1 },
+        subscribed_topic_names: is_full.then(|| vec![TOPIC]),
         topic_partitions: Some(owned.collect()),
         ..Request::default()
     };
