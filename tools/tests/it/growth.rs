@@ -267,3 +267,29 @@ fn who_stops_a_rebalance_finds_nothing_left_of_it_and_can_go_on() {
     ringlog(&all, "cluster rebalance --throttle 0", "");
     assert_eq!(loads(&all), [(1, 1, 1), (2, 1, 1)]);
 }
+
+#[test]
+fn a_rebalance_keeps_the_throttles_of_an_operator() {
+    let dir = directory();
+    let growing = Growing::new(dir.path());
+    let (_first, at) = (growing.start(1), growing.at(&[1]));
+    ringlog(&at, "topic create orders --partitions 2", "");
+    for partition in 0..2 {
+        ringlog(&at, &format!("produce -t orders -p {partition}"), "record\n");
+    }
+    ringlog(&at, "config set broker leader.replication.throttled.rate=7000000", "");
+    ringlog(&at, "config set topic/orders follower.replication.throttled.replicas=*", "");
+    ringlog(&at, "config set topic/orders leader.replication.throttled.replicas=0:9", "");
+    let expected = limits(&at);
+    assert_eq!(expected.len(), 3);
+
+    // The entries that a killed run leaves behind.
+    ringlog(&at, "config set topic/orders leader.replication.throttled.replicas=0:9,2147483647:0,1:1", "");
+    ringlog(&at, "cluster rebalance", "");
+    assert_eq!(limits(&at), expected);
+
+    let _second = growing.start(2);
+    ringlog(&at, "cluster add 2", "");
+    assert_eq!(loads(&at), [(1, 1, 1), (2, 1, 1)]);
+    assert_eq!(limits(&at), expected);
+}

@@ -9,7 +9,7 @@ use super::Pace;
 use super::execute::{End, execute, patiently, take_back, until_still};
 use super::show::Planned;
 use super::survey::survey;
-use super::throttle::Throttle;
+use super::throttle;
 use crate::cli::cluster::Cluster;
 use crate::cli::exit;
 use crate::cli::output::{Look, print_json};
@@ -89,19 +89,10 @@ pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Resu
             return Ok(End::Stopped);
         }
     }
-    open(cluster)?;
-    Ok(End::Done)
-}
-
-/// Removes limits that are left behind.
-fn open(cluster: &mut Cluster) -> anyhow::Result<bool> {
-    let mut throttle = patiently(cluster, Throttle::forgotten)?;
-    let is_limited = !throttle.is_none();
-    if is_limited {
-        patiently(cluster, |cluster| throttle.clear(cluster))?;
-        eprintln!("removed limits of copying that were left behind");
+    if patiently(cluster, throttle::remove_leftovers)? {
+        eprintln!("removed the replication throttles of an interrupted run");
     }
-    Ok(is_limited)
+    Ok(End::Done)
 }
 
 fn cancel(cluster: &mut Cluster, look: Look) -> anyhow::Result<u8> {
@@ -110,12 +101,15 @@ fn cancel(cluster: &mut Cluster, look: Look) -> anyhow::Result<u8> {
     if !back.is_empty() {
         take_back(cluster, &back)?;
     }
-    let is_opened = open(cluster)?;
+    let throttles_removed = patiently(cluster, throttle::remove_all)?;
+    if throttles_removed {
+        eprintln!("removed the replication throttles");
+    }
     match look {
         Look::Json => {
             let names = back.keys().map(|(topic, partition)| format!("{topic}/{partition}"));
             let names: Vec<_> = names.collect();
-            print_json([("cancelled", names.into()), ("throttles_removed", is_opened.into())]);
+            print_json([("cancelled", names.into()), ("throttles_removed", throttles_removed.into())]);
         }
         Look::Text => println!("took back {}", counted(back.len(), "partition")),
     }

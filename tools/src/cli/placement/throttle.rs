@@ -1,5 +1,7 @@
-//! How fast replicas are copied, by Kafka's own settings, and that none of these is left behind: a forgotten one holds up every
-//! replica that has to catch up later.
+//! Replication throttles for a rebalance, set through Kafka's settings and removed afterwards.
+//!
+//! A forgotten throttle slows every later catch-up, but an operator's throttle must survive. So this tool appends its entries to a
+//! topic's replica lists after a marker entry, by which a later run recognises what a killed run left behind.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +11,21 @@ use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_TOPIC};
 
 use crate::cli::cluster::Cluster;
 use crate::cli::config::change::{Change, apply};
-use crate::cli::config::settings::{Resource, is_set, settings};
+use crate::cli::config::settings::{Resource, Setting, is_set, settings};
 
-/// Of all brokers: one that is away when the moves end would else keep its own.
+/// Set cluster-wide, because a broker that is down when the moves end would keep a rate of its own.
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
-/// Of topics: which replicas the rates are for.
-const LEADERS: &str = "leader.replication.throttled.replicas";
-const FOLLOWERS: &str = "follower.replication.throttled.replicas";
+/// The topic settings that list the throttled replicas as `PARTITION:BROKER`.
+const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// A partition on its way: who has it, and who gets it.
+/// The start of the marker entry: a partition that cannot exist. It is followed by 1 if this tool created the rates, otherwise by 0.
+const MARKER: &str = "2147483647:";
+
+/// The leader's and the follower's value of `RATES` or `LISTS`; empty if not set.
+type Values = [String; 2];
+
+/// A partition that is being reassigned, with the brokers that send and receive it.
 pub(super) struct Copied<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
@@ -26,12 +33,13 @@ pub(super) struct Copied<'a> {
     pub(super) to: Vec<i32>,
 }
 
-/// The limits that hold now.
+/// The throttles that this run has set.
 #[derive(Default)]
 pub(super) struct Throttle {
-    /// Bytes a second; 0 is no limit.
+    /// Bytes per second; 0 is unlimited.
     rate: u64,
-    has_rates: bool,
+    /// The rates to restore, once this run has replaced them.
+    previous_rates: Option<Values>,
     topics: BTreeSet<String>,
 }
 
@@ -40,70 +48,131 @@ impl Throttle {
         Throttle { rate, ..Throttle::default() }
     }
 
-    /// Limits these copies, and no others any more.
+    /// Throttles these reassignments in place of those of the previous step.
     pub(super) fn limit(&mut self, cluster: &mut Cluster, copies: &[Copied<'_>]) -> Result<(), ClientError> {
-        if self.rate == 0 {
+        if self.rate == 0 || copies.is_empty() {
             return Ok(());
         }
-        if !self.has_rates && !copies.is_empty() {
-            // First: if this fails half way, it is taken back all the same.
-            self.has_rates = true;
-            let rate = self.rate.to_string();
-            apply(cluster, &all_brokers(), &RATES.map(|name| Change::set(name, &rate)), false)?;
+        if self.previous_rates.is_none() {
+            let previous = read(cluster, &all_brokers(), RATES)?;
+            for (name, value) in RATES.iter().zip(&previous).filter(|(_, value)| !value.is_empty()) {
+                eprintln!("replacing {name}={value} until the moves end");
+            }
+            self.previous_rates = Some(previous);
         }
-        let topics: BTreeSet<&str> = copies.iter().map(|copied| copied.topic).collect();
-        for &topic in &topics {
-            let list = |nodes: fn(&Copied<'_>) -> Vec<i32>| {
-                let named = copies.iter().filter(|copied| copied.topic == topic);
-                let each = named.flat_map(|copied| {
-                    nodes(copied).into_iter().map(|node| format!("{}:{node}", copied.partition))
-                });
-                each.collect::<Vec<_>>().join(",")
-            };
-            let changes = [
-                Change::set(LEADERS, &list(|copied| copied.from.clone())),
-                Change::set(FOLLOWERS, &list(|copied| copied.to.clone())),
-            ];
-            self.topics.insert(topic.to_owned());
-            alter_topic(cluster, topic, &changes)?;
+        let marker = format!("{MARKER}{}", u8::from(self.previous_rates == Some(Values::default())));
+        let topics: BTreeSet<String> = copies.iter().map(|copied| copied.topic.to_owned()).collect();
+        for topic in &topics {
+            let mut entries = [marker.clone(), marker.clone()];
+            for copied in copies.iter().filter(|copied| copied.topic == topic) {
+                for (list, brokers) in entries.iter_mut().zip([&copied.from, &copied.to]) {
+                    list.extend(brokers.iter().map(|broker| format!(",{}:{broker}", copied.partition)));
+                }
+            }
+            self.topics.insert(topic.clone());
+            replace_own_entries(cluster, topic, &entries)?;
         }
-        let ended: Vec<String> =
-            self.topics.iter().filter(|topic| !topics.contains(topic.as_str())).cloned().collect();
-        for topic in ended {
-            open_topic(cluster, &topic)?;
-            self.topics.remove(&topic);
-        }
-        Ok(())
+        // The rates are set after the markers and removed before them, so that a kill leaves no rate without a marker.
+        write(cluster, &all_brokers(), RATES, &RATES.map(|_| self.rate.to_string()))?;
+        self.retain_topics(cluster, &topics)
     }
 
-    /// Takes all limits back.
+    /// Restores the settings that this run found.
     pub(super) fn clear(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
-        while let Some(topic) = self.topics.first().cloned() {
-            open_topic(cluster, &topic)?;
-            self.topics.remove(&topic);
+        if let Some(previous) = &self.previous_rates {
+            write(cluster, &all_brokers(), RATES, previous)?;
+            self.previous_rates = None;
         }
-        if self.has_rates {
-            apply(cluster, &all_brokers(), &RATES.map(Change::delete), false)?;
-            self.has_rates = false;
+        self.retain_topics(cluster, &BTreeSet::new())
+    }
+
+    fn retain_topics(&mut self, cluster: &mut Cluster, kept: &BTreeSet<String>) -> Result<(), ClientError> {
+        for topic in &self.topics - kept {
+            replace_own_entries(cluster, &topic, &Values::default())?;
+            self.topics.remove(&topic);
         }
         Ok(())
     }
+}
 
-    /// Limits that somebody has left behind, as a command does that is killed. Nothing may be on its way.
-    pub(super) fn forgotten(cluster: &mut Cluster) -> Result<Throttle, ClientError> {
-        let names: Vec<Resource> =
-            cluster.topics(None)?.into_iter().map(|topic| of_topic(&topic.name)).collect();
-        let lists = [LEADERS, FOLLOWERS].map(str::to_owned);
-        let has_any = |(resource, set): &(Resource, Vec<_>)| set.iter().any(|one| is_set(resource, one));
-        let limited = settings(cluster, &names, Some(&lists), false)?.into_iter().filter(has_any);
-        let topics = limited.map(|(topic, _)| topic.name).collect();
-        let rates = settings(cluster, &[all_brokers()], Some(&RATES.map(str::to_owned)), false)?;
-        Ok(Throttle { rate: 0, has_rates: rates.iter().any(has_any), topics })
+/// Removes the throttles of a run that was killed, and returns whether there were any. No reassignment may be in progress.
+pub(super) fn remove_leftovers(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    let mut leftovers = Throttle::default();
+    for (topic, lists) in throttled_topics(cluster)? {
+        for (_, own) in lists.iter().filter_map(|list| list.split_once(MARKER)) {
+            leftovers.topics.insert(topic.name.clone());
+            if own.starts_with('1') {
+                leftovers.previous_rates = Some(Values::default());
+            }
+        }
     }
+    let found = !leftovers.topics.is_empty();
+    leftovers.clear(cluster).map(|()| found)
+}
 
-    /// Whether there is none.
-    pub(super) fn is_none(&self) -> bool {
-        !self.has_rates && self.topics.is_empty()
+/// Removes the cluster-wide rates and every topic's lists, an operator's too, and returns whether there were any.
+pub(super) fn remove_all(cluster: &mut Cluster) -> Result<bool, ClientError> {
+    let (topics, unset) = (throttled_topics(cluster)?, Values::default());
+    let has_rates = read(cluster, &all_brokers(), RATES)? != unset;
+    if has_rates {
+        write(cluster, &all_brokers(), RATES, &unset)?;
+    }
+    for (topic, _) in &topics {
+        ignore_deleted_topic(write(cluster, topic, LISTS, &unset))?;
+    }
+    Ok(has_rates || !topics.is_empty())
+}
+
+fn throttled_topics(cluster: &mut Cluster) -> Result<Vec<(Resource, Values)>, ClientError> {
+    let topics: Vec<Resource> = cluster.topics(None)?.iter().map(|topic| of_topic(&topic.name)).collect();
+    let described = settings(cluster, &topics, Some(&LISTS.map(str::to_owned)), false)?;
+    let lists = described.iter().map(|(topic, settings)| (topic.clone(), values(topic, settings, LISTS)));
+    Ok(lists.filter(|(_, lists)| *lists != Values::default()).collect())
+}
+
+fn replace_own_entries(cluster: &mut Cluster, topic: &str, entries: &Values) -> Result<(), ClientError> {
+    let topic = of_topic(topic);
+    ignore_deleted_topic(read(cluster, &topic, LISTS).and_then(|lists| {
+        write(cluster, &topic, LISTS, &[0, 1].map(|side| with_own_entries(&lists[side], &entries[side])))
+    }))
+}
+
+fn with_own_entries(list: &str, own: &str) -> String {
+    match list.split_once(MARKER).map_or(list, |(foreign, _)| foreign).trim() {
+        // The wildcard already covers every replica and cannot be combined with entries.
+        "*" => list.to_owned(),
+        foreign => format!("{},{own}", foreign.trim_end_matches(',')).trim_matches(',').to_owned(),
+    }
+}
+
+fn read(cluster: &mut Cluster, resource: &Resource, names: [&str; 2]) -> Result<Values, ClientError> {
+    let described =
+        settings(cluster, std::slice::from_ref(resource), Some(&names.map(str::to_owned)), false)?;
+    Ok(described.first().map(|(_, settings)| values(resource, settings, names)).unwrap_or_default())
+}
+
+fn values(resource: &Resource, settings: &[Setting], names: [&str; 2]) -> Values {
+    let find = |name| settings.iter().find(|setting| setting.name == name && is_set(resource, setting));
+    names.map(|name| find(name).and_then(|setting| setting.value.clone()).unwrap_or_default())
+}
+
+fn write(
+    cluster: &mut Cluster,
+    resource: &Resource,
+    names: [&str; 2],
+    values: &Values,
+) -> Result<(), ClientError> {
+    let changes = [0, 1].map(|side| match values[side].as_str() {
+        "" => Change::delete(names[side]),
+        value => Change::set(names[side], value),
+    });
+    apply(cluster, resource, &changes, false)
+}
+
+fn ignore_deleted_topic(result: Result<(), ClientError>) -> Result<(), ClientError> {
+    match result {
+        Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => Ok(()),
+        other => other,
     }
 }
 
@@ -113,16 +182,4 @@ fn all_brokers() -> Resource {
 
 fn of_topic(name: &str) -> Resource {
     Resource { kind: RESOURCE_TOPIC, name: name.to_owned() }
-}
-
-fn open_topic(cluster: &mut Cluster, topic: &str) -> Result<(), ClientError> {
-    alter_topic(cluster, topic, &[LEADERS, FOLLOWERS].map(Change::delete))
-}
-
-/// A topic that was deleted meanwhile has no limits.
-fn alter_topic(cluster: &mut Cluster, topic: &str, changes: &[Change]) -> Result<(), ClientError> {
-    match apply(cluster, &of_topic(topic), changes, false) {
-        Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => Ok(()),
-        done => done,
-    }
 }
