@@ -5,7 +5,7 @@ use engine::config::{BrokerSettings, Layer, Origin, listener_protocol};
 use super::Refused;
 
 /// Refuses a bare address that is less protected than a listener it replaces. An address with a listener name is a deliberate
-/// choice, and only yields a warning.
+/// choice, and only yields a warning. A listener that looks equally protected but loses its own TLS or SASL settings is refused.
 pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<String>, Refused> {
     let mut values =
         layers.iter().rev().filter_map(|layer| Some((layer.origin, layer.values.get("listeners")?)));
@@ -35,10 +35,27 @@ pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<
                     )));
                 }
                 warning = Some(problem);
+            } else if let Some(setting) = dropped_security_setting(layers, old, listener_name(new)) {
+                return Err(Refused(format!(
+                    "--listen {new} replaces the listener {old} and drops {setting}: write --listen {old}://HOST:PORT to keep it, \
+                     or set it for the new listener too"
+                )));
             }
         }
     }
     Ok(warning)
+}
+
+/// A TLS or SASL setting of the listener `old` that the listener `new` does not have.
+fn dropped_security_setting<'a>(layers: &'a [Layer], old: &str, new: &str) -> Option<&'a String> {
+    let [old, new] = [old, new].map(|name| format!("listener.name.{}.", name.to_ascii_lowercase()));
+    let names = || layers.iter().flat_map(|layer| layer.values.keys());
+    names().find(|name| {
+        name.to_ascii_lowercase().strip_prefix(&old).is_some_and(|setting| {
+            setting.split('.').any(|word| matches!(word, "ssl" | "sasl"))
+                && !names().any(|other| other.eq_ignore_ascii_case(&format!("{new}{setting}")))
+        })
+    })
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {

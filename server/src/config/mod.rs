@@ -115,6 +115,7 @@ impl Config {
         let jaas = jaas_file::read(&sources.env)?;
         let mut layers = vec![Layer { origin: Origin::File, values: jaas.settings }];
         let contents = sources.file.as_deref().map(file::read).transpose()?;
+        let zookeeper = zookeeper::servers(contents.as_ref().map_or(&[], |file| &file.values), &sources.env);
         let containers = of_containers(&sources.env);
         if contents.as_ref().is_some_and(|c| c.is_kafkas) || containers.contains_key("advertised.listeners") {
             let values = BTreeMap::from([("listeners".to_owned(), KAFKA_LISTENERS.to_owned())]);
@@ -145,10 +146,10 @@ impl Config {
                 Some(cause) if error.name == jaas_file::SETTING => Refused(format!("{cause}; {error}")),
                 _ => Refused(error.to_string()),
             })?;
-        zookeeper::check(&broker, &unknown, &sources.env).map_err(|reason| Refused(reason.to_owned()))?;
+        let standalone = zookeeper::check(&broker, zookeeper).map_err(|reason| Refused(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
         let mut config = Config::resolve(broker, &unknown)?;
-        let warnings = [downgrade, jaas.read_error, config.warning.take()];
+        let warnings = [standalone, downgrade, jaas.read_error, config.warning.take()];
         config.warning = warnings.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
         Ok(config)
     }
@@ -282,7 +283,18 @@ fn of_containers(env: &[(String, String)]) -> BTreeMap<String, String> {
         let name = name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
         is_known(&name, value).then(|| (name, value.clone()))
     };
-    env.iter().filter_map(setting).collect()
+    env.iter().filter_map(setting).chain(env.iter().filter_map(bitnami_client_auth)).collect()
+}
+
+/// Bitnami's image requires client certificates through `KAFKA_TLS_CLIENT_AUTH` or `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`.
+fn bitnami_client_auth((variable, value): &(String, String)) -> Option<(String, String)> {
+    let name = match variable.strip_prefix("KAFKA_TLS")?.strip_suffix("_CLIENT_AUTH")? {
+        "" => "ssl.client.auth".to_owned(),
+        listener => {
+            format!("listener.name.{}.ssl.client.auth", listener.strip_prefix('_')?.to_ascii_lowercase())
+        }
+    };
+    value.trim().eq_ignore_ascii_case("required").then(|| (name, "required".to_owned()))
 }
 
 fn of_environment(env: &[(String, String)]) -> Result<Vec<(String, String)>, Refused> {

@@ -4,23 +4,29 @@ use engine::config::BrokerSettings;
 
 const VARIABLES: [&str; 2] = ["KAFKA_ZOOKEEPER_CONNECT", "KAFKA_CFG_ZOOKEEPER_CONNECT"];
 
-/// Refuses settings that rely on ZooKeeper to find other brokers. `unknown` holds the unknown names of the settings file.
-pub(super) fn check(
-    broker: &BrokerSettings,
-    unknown: &[String],
-    env: &[(String, String)],
-) -> Result<(), &'static str> {
-    let uses_zookeeper = unknown.iter().any(|name| name == "zookeeper.connect")
-        || env.iter().any(|(name, value)| VARIABLES.contains(&name.as_str()) && !value.is_empty());
+/// The number of ZooKeeper servers that the settings file or the environment names.
+pub(super) fn servers(file: &[(String, String)], env: &[(String, String)]) -> usize {
+    let is_setting = |name: &str| name == "zookeeper.connect" || VARIABLES.contains(&name);
+    let setting = file.iter().chain(env).rfind(|(name, _)| is_setting(name));
+    setting.map_or(0, |(_, value)| value.split(',').filter(|server| !server.trim().is_empty()).count())
+}
+
+/// Refuses settings that rely on ZooKeeper to find other brokers. Those of a single broker only yield a warning.
+pub(super) fn check(broker: &BrokerSettings, servers: usize) -> Result<Option<String>, &'static str> {
     let has_quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
         .into_iter()
         .any(|name| broker.given(name).is_some_and(|given| !given.value.is_empty()));
     // A single Kafka broker has to lower the replication factor of the offsets topic, so its settings are recognisable.
-    let is_single_broker = broker.node_id.0 <= 1
+    let is_single_broker = servers == 1
+        && broker.node_id.0 <= 1
         && broker.groups.offsets_replication == 1
         && broker.default_replication_factor == 1;
-    if !uses_zookeeper || has_quorum || is_single_broker {
-        return Ok(());
+    if servers == 0 || has_quorum {
+        return Ok(None);
+    }
+    if is_single_broker {
+        let warning = "zookeeper.connect is ignored, so this broker runs standalone: set controller.quorum.voters to form a cluster";
+        return Ok(Some(warning.to_owned()));
     }
     Err(
         "zookeeper.connect is not supported, and each broker would become a separate cluster: set interbroker.listen and \

@@ -215,3 +215,26 @@ fn a_login_above_the_receive_size_is_refused() {
 fn an_empty_password_never_logs_in() {
     assert_eq!(login_with(""), Some(ErrorCode::SaslAuthenticationFailed));
 }
+
+const TLS: &str = "listeners=OUT://127.0.0.1:1\nlistener.security.protocol.map=OUT:SSL,SSL:SSL\n\
+                   ssl.keystore.location=/k\nssl.truststore.location=/t\n";
+
+#[test]
+fn the_listen_flag_does_not_drop_the_security_settings_of_a_listener() {
+    let flag = || Sources {
+        flags: vec![("listeners".to_owned(), "SSL://127.0.0.1:2".to_owned())],
+        ..Sources::default()
+    };
+    let file = format!("{TLS}listener.name.out.ssl.client.auth=required\n");
+    assert_refused(load(&file, flag()), "drops listener.name.out.ssl.client.auth");
+    load(&format!("{file}listener.name.ssl.ssl.client.auth=required"), flag()).unwrap();
+}
+
+#[test]
+fn bitnami_variables_require_client_certificates() {
+    for variable in ["KAFKA_TLS_CLIENT_AUTH", "KAFKA_TLS_OUT_CLIENT_AUTH"] {
+        let config = load(TLS, env(&[(variable, "required")])).unwrap();
+        let tls = config.broker.security.listeners[0].tls.as_ref().unwrap();
+        assert_eq!(tls.client_auth, auth::tls::ClientAuth::Required, "{variable}");
+    }
+}

@@ -76,8 +76,13 @@ fn a_file_of_the_days_of_zookeeper_is_taken_and_one_line_says_what_has_no_effect
 #[test]
 fn a_broker_of_a_zookeeper_cluster_does_not_start_alone() {
     let single = "zookeeper.connect=zk:2181\nbroker.id=1\noffsets.topic.replication.factor=1\n";
-    assert!(kafkas(single).warning.unwrap().contains("zookeeper.connect"));
-    for clustered in ["broker.id=2", "offsets.topic.replication.factor=3", "default.replication.factor=2"] {
+    assert!(kafkas(single).warning.unwrap().contains("runs standalone"));
+    for clustered in [
+        "broker.id=2",
+        "offsets.topic.replication.factor=3",
+        "default.replication.factor=2",
+        "zookeeper.connect=a:2181,b:2181",
+    ] {
         let error = load("server.properties", format!("{single}{clustered}")).unwrap_err();
         assert!(error.contains("zookeeper.connect") && error.contains("controller.quorum.voters"), "{error}");
     }
