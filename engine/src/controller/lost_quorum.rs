@@ -15,6 +15,12 @@ const EPOCH_GAP: u64 = 100_000;
 /// Skipped log indexes and producer ids.
 const ID_GAP: u64 = 1_000_000_000;
 
+/// Whether a quorum recovery lies between two metadata indexes. The survivor may have lagged, so half of the gap suffices.
+#[must_use]
+pub fn is_quorum_recovery(from: u64, to: u64) -> bool {
+    to.saturating_sub(from) > ID_GAP / 2
+}
+
 /// Why a data directory cannot recover its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryRefused {

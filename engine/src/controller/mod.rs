@@ -45,7 +45,9 @@ pub use grow::{GrowTopic, grow_topics};
 pub use isr::{IsrChange, isr_records};
 pub use level::{METADATA_VERSION_MAX, metadata_version, raise_level, upgrade_record};
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
-pub use lost_quorum::{QuorumRecovery, RecoveryRefused, plan_quorum_recovery, read_only_image};
+pub use lost_quorum::{
+    QuorumRecovery, RecoveryRefused, is_quorum_recovery, plan_quorum_recovery, read_only_image,
+};
 pub use membership::{
     Life, ends_life, fence_records, give_up_records, prefer_records, register_records, relieve_records,
 };

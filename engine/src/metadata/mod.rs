@@ -17,6 +17,7 @@
 //! | `log` | these files on a disk: what is written |
 //! | `offline` | verifies and replaces these files before a broker boots |
 //! | `starts` | the incarnations that ran on this directory |
+//! | `progress` | how much metadata the other brokers have reported as durable |
 //! | `unflushed` | the topics that may have unflushed records in this directory |
 //! | `founding` | to which quorum a directory belongs |
 //!
@@ -35,6 +36,7 @@ mod founding;
 mod image;
 mod log;
 mod offline;
+mod progress;
 mod record;
 mod starts;
 pub mod storage;
@@ -58,6 +60,7 @@ pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, 
 pub use log::{AppendError, Found, LOG_BYTES_MAX, MetadataLog, OpenError, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
+pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{ConfigResource, ELR_LEVEL, METADATA_VERSION, MetadataRecord, PartitionState, Reassignment};
 pub use starts::StartHistory;
 pub use topics::{Partition, Share, Topic, folded};

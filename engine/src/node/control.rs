@@ -12,6 +12,7 @@ use crate::metadata::{AppendError, Position, ReplicaKey};
 use crate::node::cluster::hearing::Hearing;
 use crate::node::cluster::log_report::LogReports;
 use crate::node::cluster::news::SharedSnapshot;
+use crate::node::cluster::rollback_evidence::RollbackEvidence;
 use crate::node::cluster::word::{Described, Verdict, Word};
 use crate::node::turns::alone::Alone;
 use crate::quorum::{Committed, ElectionGate, Member, Outcome, QuorumStatus, Voter};
@@ -134,6 +135,7 @@ pub struct Control<R: Runtime> {
     pub(super) questions: Cell<u64>,
     /// Restricts elections until this broker has registered.
     pub(super) election_gate: RefCell<ElectionGate>,
+    pub(super) rollback: RollbackEvidence,
     /// What other voters said.
     pub(super) hearing: Hearing,
     /// When a broker last said that it can write nothing, and in which life.
@@ -176,6 +178,7 @@ impl<R: Runtime> Control<R> {
             asked_about_transactions: RefCell::default(),
             questions: Cell::new(0),
             election_gate: RefCell::default(),
+            rollback: RollbackEvidence::default(),
             hearing: Hearing::default(),
             ailing: RefCell::default(),
             full_disks: RefCell::default(),

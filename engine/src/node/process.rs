@@ -7,12 +7,12 @@ use uuid::Uuid;
 
 use crate::base::{CoreId, NodeId};
 use crate::config::{BrokerSettings, Listener};
-use crate::metadata::{Image, Partition, ReplicaKey};
+use crate::metadata::{Image, Partition, ProgressFile, ReplicaKey, StartHistory};
 use crate::node::clients::Clients;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::standing::Standing;
 
-/// What every core knows of the process: unchanging, but for its `slots`, `is_unreachable` and `standing`.
+/// What every core knows of the process: unchanging, but for its `slots`, `is_unreachable`, `is_diverged` and `standing`.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
@@ -22,7 +22,11 @@ pub struct Node {
     /// New for each life of the process, where there are other brokers.
     pub incarnation: Uuid,
     /// The incarnations that have run on its data directory, this one included.
-    pub incarnations: Vec<Uuid>,
+    pub starts: StartHistory,
+    /// `meta/progress` as it was at startup.
+    pub stored_progress: ProgressFile,
+    /// Its committed metadata contradicts the quorum's, so it refuses replication.
+    pub is_diverged: AtomicBool,
     /// Where its data lies: an absolute path.
     pub data_dir: String,
     /// The id of that directory.

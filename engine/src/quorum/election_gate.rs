@@ -4,7 +4,7 @@
 //! lacks committed entries. Every voter without a leader broadcasts its log end in pre-vote requests, so the restarted voter waits
 //! for those and supports only the most complete log.
 //!
-//! If some voters stay silent, it first fetches the committed metadata of the voter it would side with. When that metadata proves a
+//! If some voters stay silent, it first fetches the committed metadata of the voter it would side with. When that voter proves a
 //! rollback, the restriction stays. Otherwise it ends after [`SILENT_VOTER_WAIT`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +18,16 @@ use crate::metadata::{Position, ReplicaKey, VoterSet};
 /// Time for a running voter to reconnect and to request votes twice.
 const SILENT_VOTER_WAIT: Duration = ELECTION_MAX.saturating_mul(3);
 
+/// Above the number of elections that a rollback is likely to hide, and far below the gap that a quorum recovery leaves.
+const SKIPPED_TERMS_MIN: u64 = 64;
+
 /// The restarted voter at the moment a message arrives.
 pub struct RestartedVoter {
     /// The last entry of its log.
     pub last: Position,
     /// The voters according to its committed metadata.
     pub voters: VoterSet,
-    /// Whether the metadata records a start of this broker that its directory does not know.
+    /// Whether its directory is known to be an older copy.
     pub is_rolled_back: bool,
 }
 
@@ -35,12 +38,26 @@ pub struct ElectionGate {
     log_ends: BTreeMap<VoterId, (u64, u64)>,
     fetched_from: BTreeSet<NodeId>,
     waiting_since: Option<Instant>,
+    has_skipped_terms: bool,
 }
 
 impl ElectionGate {
     /// Records that this voter has applied the committed metadata of another broker.
     pub fn note_fetched(&mut self, from: NodeId) {
         self.fetched_from.insert(from);
+    }
+
+    /// How many terms a leaderless voter must skip now. This happens once, while it waits for silent voters.
+    ///
+    /// After an undetected rollback, they may hold entries of terms that this voter forgot. Reusing such a term would give different
+    /// entries the same position, and hide the divergence. The count is random because the forgotten history may have skipped too.
+    pub fn terms_to_skip(&mut self, own: &RestartedVoter, now: Instant, random: u8) -> Option<u64> {
+        let is_due = !self.has_skipped_terms
+            && !own.is_rolled_back
+            && self.log_ends.len() + 1 < own.voters.all().len()
+            && self.waiting_since.is_some_and(|since| now.since(since) >= ELECTION_MAX);
+        self.has_skipped_terms |= is_due;
+        is_due.then_some(SKIPPED_TERMS_MIN + u64::from(random))
     }
 
     /// Whether Raft may see this message. Dropping one is always safe, because elections are retried.

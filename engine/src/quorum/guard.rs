@@ -29,10 +29,7 @@ pub enum Refused {
         "the leader counts on entry {committed} in this log, which ends with {end}: was its directory restored from a copy?"
     )]
     Lost { committed: u64, end: u64 },
-    #[error(
-        "committed metadata entry {index} differs from the active controller's, so other voters were restored from older copies. \
-         Save this broker's records with server.read_only=true, then restart it with an empty data directory"
-    )]
+    #[error("committed metadata entry {index} differs from the active controller's")]
     Diverged { index: u64 },
     #[error("this voter writes, and cannot lead yet")]
     Busy,

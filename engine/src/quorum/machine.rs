@@ -238,6 +238,17 @@ impl Machine {
         is_there.then(|| entries.map(of_entry).collect())
     }
 
+    /// The term of a written entry, if it is still in memory.
+    pub(super) fn written_term(&self, index: u64) -> Option<u64> {
+        self.raw.raft.store().term(index).ok()
+    }
+
+    /// Raises the term by `count`, which is always safe in Raft.
+    pub(super) fn skip_terms(&mut self, count: u64) {
+        let raft = &mut self.raw.raft;
+        raft.become_follower(raft.term + count, 0);
+    }
+
     /// When [`Machine::tick`] has something to do next; never, for one that is alone.
     #[must_use]
     pub fn due(&self) -> Option<Instant> {

@@ -68,6 +68,29 @@ impl<D: Disk> Member<D> {
         }
     }
 
+    /// The index of the last entry, committed or not.
+    #[must_use]
+    pub fn log_end(&self) -> u64 {
+        match self {
+            Member::Voter(voter) => voter.last().index,
+            Member::Observer(observer) => observer.image().position().index,
+        }
+    }
+
+    /// Whether an entry that another broker has committed cannot belong to the history that is committed here.
+    #[must_use]
+    pub fn contradicts(&self, other: Position) -> bool {
+        let own = self.certain().position();
+        if other.index > own.index {
+            return other.term < own.term;
+        }
+        let term = match self {
+            Member::Voter(voter) => voter.machine.written_term(other.index),
+            Member::Observer(observer) => observer.term(other.index),
+        };
+        term.map_or(other.term > own.term, |term| term != other.term)
+    }
+
     /// Topics that are deleted, and whose files may be there still.
     pub fn take_deleted(&mut self) -> Vec<TopicId> {
         match self {

@@ -121,6 +121,12 @@ impl<D: Disk> Observer<D> {
         std::mem::take(&mut self.deleted)
     }
 
+    /// The term of an entry, if it is still in memory.
+    pub(super) fn term(&self, index: u64) -> Option<u64> {
+        let mut positions = self.kept.iter().rev().map(|entry| entry.position).chain([self.base]);
+        positions.find(|position| position.index == index).map(|position| position.term)
+    }
+
     /// The entries behind `after`; `None` if not all of them are kept.
     #[must_use]
     pub fn behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {

@@ -249,6 +249,11 @@ impl<D: Disk> Voter<D> {
         self.machine.disconnected(voter);
     }
 
+    /// Raises the term: see [`ElectionGate::terms_to_skip`](super::ElectionGate::terms_to_skip).
+    pub fn skip_terms(&mut self, count: u64) {
+        self.machine.skip_terms(count);
+    }
+
     /// A leader that stops gives its place to another voter.
     pub fn transfer(&mut self) {
         self.machine.transfer();

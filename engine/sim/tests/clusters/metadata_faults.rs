@@ -1,5 +1,7 @@
 //! Metadata files are rolled back, corrupted or lost, on a minority or on a majority of the voters.
 
+use std::sync::atomic::Ordering;
+
 use engine::base::NodeId;
 use engine::controller::{QuorumRecovery, plan_quorum_recovery};
 use engine::metadata::{Image, ReplicaKey, StoredMetadata};
@@ -108,6 +110,115 @@ fn a_voter_that_detects_its_rollback_waits_for_the_absent_voter_across_restarts(
 }
 
 #[test]
+fn a_snapshot_of_a_running_voter_waits_for_the_absent_voter_across_restarts() {
+    let mut cluster = Cluster::start(0);
+    let backup = cluster.universe.machine(0).snapshot_disk();
+    create_on(&cluster, "seen", &[2]);
+    cluster.crash(2);
+    cluster.universe.pass(SETTLED);
+    create_on(&cluster, "late", &[1]);
+    (0..2).for_each(|machine| cluster.kill(machine));
+    cluster.universe.machine(0).restore_disk(&backup);
+    for _ in 0..2 {
+        let starting = begin_start(&cluster, &[0, 2]);
+        cluster.universe.pass(WHOLE);
+        assert!(starting.iter().all(|(_, start)| !start.is_ready()), "they formed a quorum");
+        [0, 2].into_iter().for_each(|machine| cluster.kill(machine));
+    }
+    start(&mut cluster, &[0, 1, 2]);
+    assert_eq!(values(&cluster, "late"), ["first"]);
+}
+
+#[test]
+fn a_snapshot_of_a_running_broker_does_not_lead_while_the_intact_replica_is_down() {
+    // The restored broker is the sole voter, one that the quorum needs, or one that it does not need.
+    for (voters, brokers) in [(1, 2), (3, 3), (5, 5)] {
+        let mut cluster = Cluster::found(1, voters, brokers);
+        (voters..brokers).for_each(|machine| cluster.give_directory(machine));
+        cluster.start_all();
+        create_on(&cluster, "orders", &[0, 1]);
+        let backup = cluster.universe.machine(0).snapshot_disk();
+        assert_eq!(cluster.produce("orders", "second"), Some(1));
+        create_on(&cluster, "seen", &[1]);
+        cluster.kill(0);
+        if voters > 1 {
+            cluster.kill(1);
+        }
+        cluster.universe.machine(0).restore_disk(&backup);
+        let mut starting = begin_start(&cluster, &[0]);
+        cluster.universe.pass(WHOLE);
+        let leader = image(&cluster, brokers - 1).topic("orders").expect("it exists").partitions[0].leader;
+        assert!(!starting[0].1.is_ready() || leader != Some(NodeId(id(0))), "{voters} voters");
+        if voters > 1 {
+            starting.extend(begin_start(&cluster, &[1]));
+        }
+        finish_start(&mut cluster, starting);
+        assert_eq!(values(&cluster, "orders"), ["first", "second"], "{voters} voters");
+    }
+}
+
+#[test]
+fn a_voter_that_lags_after_a_power_loss_forms_a_quorum_with_one_other() {
+    let mut cluster = Cluster::start(0);
+    create_on(&cluster, "early", &[0]);
+    cluster.crash(0);
+    cluster.universe.pass(SETTLED);
+    create_on(&cluster, "late", &[2]);
+    (1..3).for_each(|machine| cluster.crash(machine));
+    start(&mut cluster, &[0, 2]);
+    assert_eq!([values(&cluster, "early"), values(&cluster, "late")], [["first"], ["first"]]);
+}
+
+#[test]
+fn a_broker_whose_metadata_diverged_keeps_its_records_and_topics() {
+    // In one round the lagging voter was the active controller, so that both histories begin with an election.
+    for (restored, lagging, seed) in [(1, 2, 0), (2, 1, 0), (1, 2, 1), (2, 1, 1), (1, 2, 2), (2, 1, 2)] {
+        let mut cluster = Cluster::start(seed);
+        create_on(&cluster, "orders", &[restored, 0, lagging]);
+        let backup = cluster.universe.machine(restored).snapshot_disk();
+        cluster.kill(lagging);
+        cluster.universe.pass(SETTLED);
+        create_on(&cluster, "late", &[0]);
+        assert_eq!(cluster.produce("orders", "second"), Some(1));
+        [0, restored].into_iter().for_each(|machine| cluster.kill(machine));
+        cluster.universe.machine(restored).restore_disk(&backup);
+        start(&mut cluster, &[1, 2]);
+        assert_eq!(cluster.produce("orders", "other"), Some(1));
+
+        let starting = begin_start(&cluster, &[0]);
+        cluster.universe.pass(SETTLED);
+        assert!(!starting[0].1.is_ready(), "seed {seed}: it joined the other history");
+        assert_eq!(cluster.produce("orders", "next"), Some(2));
+        (0..3).for_each(|machine| cluster.kill(machine));
+        start_standalone(&mut cluster, true).expect("it starts");
+        assert_eq!(values(&cluster, "orders"), ["first", "second"], "seed {seed}");
+        assert_eq!(values(&cluster, "late"), ["first"], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_running_broker_whose_metadata_diverged_does_not_truncate() {
+    let mut cluster = Cluster::start(0);
+    create_on(&cluster, "orders", &[0, 1, 2]);
+    let backups = [1, 2].map(|machine| (machine, cluster.universe.machine(machine).snapshot_disk()));
+    create_on(&cluster, "late", &[0]);
+    assert_eq!(cluster.produce("orders", "second"), Some(1));
+    for (machine, backup) in &backups {
+        cluster.kill(*machine);
+        cluster.universe.machine(*machine).restore_disk(backup);
+        cluster.universe.net().block(0, *machine, true);
+        cluster.universe.net().block(*machine, 0, true);
+    }
+    start(&mut cluster, &[1, 2]);
+    cluster.universe.net().heal();
+    cluster.universe.pass(WHOLE);
+    assert!(image(&cluster, 0).topic("late").is_some());
+    assert_eq!(cluster.ends_on(0, "orders").map(|ends| ends.log_end.0), Some(2));
+    let is_diverged = |node: &SimNode| node.cores[0].node.is_diverged.load(Ordering::Relaxed);
+    assert_eq!(cluster.nodes.iter().flatten().map(is_diverged).collect::<Vec<_>>(), [true, false, false]);
+}
+
+#[test]
 fn a_rolled_back_sole_voter_adopts_the_metadata_of_its_observer() {
     for stopped in [&[0][..], &[0, 1]] {
         let mut cluster = Cluster::found(12, 1, 2);
@@ -149,6 +260,7 @@ fn check_repairs(mut cluster: Cluster, machine: usize) {
         ("flipped-snapshot", "meta/snapshot", true),
         ("flipped-ballot", "meta/quorum", true),
         ("flipped-starts", "meta/starts", true),
+        ("flipped-progress", "meta/progress", true),
         ("no-log", "meta/log-", false),
         ("no-snapshot", "meta/snapshot", false),
         ("no-ballot", "meta/quorum", false),

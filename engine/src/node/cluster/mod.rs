@@ -9,6 +9,7 @@
 //! | `observe` | a broker without a vote follows what is committed |
 //! | `reconnects` | a voter fetches committed metadata once over each new connection |
 //! | `metadata_repair`, `metadata_copy` | corrupt metadata files are replaced by a copy from the active controller |
+//! | `rollback`, `rollback_evidence` | peers prove that a directory was rolled back; a broker with diverged metadata keeps its data |
 //! | `sole_voter` | the only voter checks that no other broker has later metadata before it leads |
 //! | `news` | what such a broker is told, once for all that ask |
 //! | `voters` | who votes: the quorum's leader gives votes to brokers that are there, and takes them from those that are gone |
@@ -42,6 +43,8 @@ pub(crate) mod presence;
 pub(crate) mod propose;
 mod reachability;
 mod reconnects;
+mod rollback;
+pub(in crate::node) mod rollback_evidence;
 mod sole_voter;
 mod unclean;
 mod unflushed;

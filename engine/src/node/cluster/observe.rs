@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use super::news::Written;
 use super::reconnects::Reconnects;
+use super::rollback::{accepts_snapshot, notify_diverged};
 use super::word::Word;
 use crate::base::{CoreId, Instant, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Position;
+use crate::metadata::storage::decode_snapshot;
 use crate::node::control::{Asked, News};
 use crate::node::core::Core;
 use crate::quorum::{Committed, ELECTION_MAX, Member, NotTaken};
@@ -86,12 +88,9 @@ impl<R: Runtime> Core<R> {
 
     fn report_no_quorum(&self) {
         let ids = |nodes: Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-        tracing::error!(
-            voters = ?ids(self.control().voting()),
-            connected = ?ids(self.peers.connected()),
-            "the metadata quorum has no leader: start a majority of the voters on their data directories. If those are lost \
-             for good, stop a surviving broker and run `ringlog cluster recover` on its directory"
-        );
+        let (voters, connected) = (ids(self.control().voting()), ids(self.peers.connected()));
+        let remedy = no_quorum_remedy(self.node.id.0, &voters, &connected);
+        tracing::error!(?voters, ?connected, "the metadata quorum has no leader: {remedy}");
     }
 
     /// Whom to ask next: the quorum's leader, or the next one behind the last.
@@ -130,6 +129,12 @@ impl<R: Runtime> Core<R> {
     }
 
     async fn take_committed(self: &Rc<Self>, from: NodeId, news: News) {
+        if let Committed::All(bytes) = &news.committed
+            && !accepts_snapshot(self, || decode_snapshot(bytes).ok().map(|image| image.position()))
+        {
+            self.runtime.sleep(ANSWERED_AFTER).await;
+            return;
+        }
         let control = self.control();
         let mut member = control.take().await;
         let taken = match &mut member {
@@ -171,6 +176,10 @@ impl<R: Runtime> Core<R> {
             let news = control.news.wait();
             self.within(give_up.since(self.monotonic()), news).await;
         }
+        if control.look(|member| member.contradicts(after)).await {
+            // A snapshot would silently replace the entries that the requester has committed.
+            return notify_diverged(&self, to, after.index);
+        }
         let lacking = |member: &Member<R::Disk>| match member.behind(after) {
             Some(entries) => Committed::Entries(entries),
             None => Committed::All(control.snapshot.beyond(after, member.certain())),
@@ -190,5 +199,36 @@ impl<R: Runtime> Core<R> {
         let mut observers = self.control().observers.borrow_mut();
         observers.retain(|node, asked| now.since(asked.at) < FORGOTTEN_AFTER && !voting.contains(node));
         observers.iter().map(|(node, asked)| (*node, asked.end)).collect()
+    }
+}
+
+fn no_quorum_remedy(own: i32, voters: &[i32], connected: &[i32]) -> String {
+    let missing: Vec<_> =
+        voters.iter().filter(|voter| **voter != own && !connected.contains(voter)).collect();
+    if missing.is_empty() && !voters.is_empty() {
+        return "all voters are reachable from this broker; check their logs and the connections between them".to_owned();
+    }
+    let action = if missing.len() * 2 < voters.len() {
+        format!(
+            "a majority is running, but a voter that was restored from a copy waits for the others. Start the missing voters {missing:?}"
+        )
+    } else {
+        "start a majority of the voters".to_owned()
+    };
+    format!(
+        "{action} on their data directories. If those are lost for good, stop a surviving broker and run \
+         `ringlog cluster recover` on its directory"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::no_quorum_remedy;
+
+    #[test]
+    fn a_leaderless_majority_names_the_missing_voter() {
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[3]).contains("Start the missing voters [2]"));
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[4]).starts_with("start a majority"));
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[2, 3]).starts_with("all voters are reachable"));
     }
 }

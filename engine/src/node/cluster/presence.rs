@@ -22,6 +22,7 @@ use uuid::Uuid;
 use super::ailing::SAID_EVERY;
 use super::changed::Cause;
 use super::reachability::watch_reachability;
+use super::rollback::{flush_progress, load_progress, report_progress, store_progress};
 use super::unflushed::track_unflushed;
 use super::word::Word;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
@@ -75,12 +76,15 @@ impl<R: Runtime> Core<R> {
 
     fn start_quorum(self: &Rc<Self>, life: Life) -> Vec<R::Job> {
         let _ = self.peers.greeting.set(Word::Here(life.address.clone()).encode());
+        load_progress(self);
         let (core, session) = (self.clone(), life.session);
         vec![
             self.runtime.start(async move {
                 core.until_registered(&session).await;
                 track_unflushed(&core).await;
             }),
+            self.runtime.start(report_progress(self.clone())),
+            self.runtime.start(store_progress(self.clone())),
             self.runtime.start(self.clone().hear_voters()),
             self.runtime.start(self.clone().keep_time()),
             self.runtime.start(self.clone().follow_quorum()),
@@ -122,6 +126,7 @@ impl<R: Runtime> Core<R> {
                 core.fence(core.node.id, incarnation).await;
             }
             let _ = core.with_voter(|voter| voter.transfer()).await;
+            flush_progress(&core).await;
             told.0.set(true);
             told.1.notify();
         });
@@ -160,9 +165,8 @@ impl<R: Runtime> Core<R> {
                     was_relaxed.contains(&id)
                         || catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed())
                 };
-                // A directory that missed an incarnation of its own broker is an older copy.
                 let registered = catalog.image().incarnation(life.node);
-                let is_rolled_back = registered.is_some_and(|id| !self.node.incarnations.contains(&id))
+                let is_rolled_back = self.control().rollback.is_rolled_back(&self.node.starts, registered)
                     && !planted(Bug::TrustRestartedReplica);
                 let may_lack = |key: PartitionKey| {
                     is_rolled_back || lacking.contains(&key) || life.unclean && is_relaxed(key.topic)

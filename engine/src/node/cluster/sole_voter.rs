@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use super::metadata_copy::request_newer;
 use crate::base::{CoreId, NodeId};
 use crate::io::{Network, Runtime};
-use crate::metadata::{Belongs, OpenError, ReplicaKey, StoredMetadata, belongs};
+use crate::metadata::{Belongs, OpenError, ReplicaKey, StartHistory, StoredMetadata, belongs};
 use crate::node::peers::dial::AGAIN_AFTER;
 use crate::node::peers::greet::greet;
 use crate::node::peers::post::PeerSetup;
@@ -67,5 +67,10 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
         index = image.position().index,
         "another broker has later metadata than this sole voter, whose directory may be a restored copy; adopting that metadata"
     );
+    // The adopted metadata would hide that the partitions are out of date too.
+    StartHistory::rolled_back(image.cluster().unwrap_or_default())
+        .write(disk)
+        .await
+        .map_err(OpenError::Disk)?;
     Ok(stored.advance_to(&image).await?)
 }

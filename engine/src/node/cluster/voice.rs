@@ -3,10 +3,12 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::rollback::{accepts_snapshot, handle_diverged, handle_progress};
 use super::word::Word;
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
@@ -14,7 +16,7 @@ use crate::metadata::Image;
 use crate::node::control::{Control, News, Stands};
 use crate::node::core::Core;
 use crate::node::peers::post::PeerMessage;
-use crate::quorum::{Member, Message, RestartedVoter, Voter, VoterError};
+use crate::quorum::{Body, Member, Message, Refused, RestartedVoter, Voter, VoterError};
 
 /// How often a voter that has others learns that time passes.
 const TICK: Duration = Duration::from_millis(50);
@@ -99,6 +101,8 @@ impl<R: Runtime> Core<R> {
             self.call(CoreId(other), move |core| async move { core.follow(image) })
         };
         join_all((1..self.node.cores).map(tell)).await;
+        // A diverged log advances only when a quorum continues its history, or after a quorum recovery.
+        self.node.is_diverged.store(false, Ordering::Relaxed);
         control.known.set(control.known.get().max(index));
         control.news.notify();
     }
@@ -128,6 +132,8 @@ impl<R: Runtime> Core<R> {
                     | Word::Answer { .. }
                     | Word::Ails { .. }
                     | Word::DiskFull
+                    | Word::Progress(_)
+                    | Word::Diverged { .. }
                     | Word::Here(_)
                     | Word::Follow { .. }
                     | Word::News { .. }
@@ -156,6 +162,8 @@ impl<R: Runtime> Core<R> {
                 Ok(Word::Ails { is_slow: false }) => self.note_ailment(from, incarnation),
                 Ok(Word::Ails { is_slow: true }) => self.note_slow(from),
                 Ok(Word::DiskFull) => self.note_full(from),
+                Ok(Word::Progress(report)) => handle_progress(&self, from, report),
+                Ok(Word::Diverged { index }) => handle_diverged(&self, from, index),
                 Ok(Word::Here(address)) => self.meet(from, address),
                 Ok(Word::Follow { question, after }) => {
                     self.runtime.spawn(self.clone().tell_committed(from, question, after));
@@ -213,11 +221,18 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             self.control().note_heard(from, message.from);
+            if let Body::Snapshot { position, .. } = message.body
+                && !accepts_snapshot(&self, || Some(position))
+            {
+                continue;
+            }
             let step = |voter: &mut Voter<R::Disk>| {
                 if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
             };
             let Some((heard, settled)) = self.with_voter(step).await else { continue };
-            if let Err(refused) = heard
+            if let Err(Refused::Diverged { .. }) = heard {
+                handle_diverged(&self, from, self.control().known.get());
+            } else if let Err(refused) = heard
                 && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
             {
                 tracing::warn!(
@@ -230,23 +245,34 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    fn passes_election_gate(&self, voter: &Voter<R::Disk>, from: NodeId, message: &Message) -> bool {
+    fn passes_election_gate(&self, voter: &mut Voter<R::Disk>, from: NodeId, message: &Message) -> bool {
         let (node, now) = (&self.node, self.monotonic());
         let registered = voter.image().session(node.id).map(|session| session.incarnation);
         // The entry that registers this incarnation follows everything that earlier ones acknowledged.
-        if registered == Some(node.incarnation) || node.incarnations == [node.incarnation] {
+        if registered == Some(node.incarnation) || node.starts.is_first_start() {
             return true;
         }
-        let is_rolled_back = registered.is_some_and(|incarnation| !node.incarnations.contains(&incarnation));
+        let is_rolled_back = self.control().rollback.is_rolled_back(&node.starts, registered);
         if is_rolled_back && let Some(suppressed) = self.log_limiter.admit(now) {
             tracing::warn!(
                 suppressed,
-                "the data directory has no record of this broker's last registration: it was restored from a copy, or last used by an \
+                "the data directory lacks the state of this broker's last run: it was restored from a copy, or last used by an \
                  older release. The broker does not vote in the metadata quorum until it has compared its log with the other voters"
             );
         }
         let own = RestartedVoter { last: voter.last(), voters: voter.voter_set(), is_rolled_back };
-        self.control().election_gate.borrow_mut().admits(from, message, &own, now)
+        let mut gate = self.control().election_gate.borrow_mut();
+        let is_admitted = gate.admits(from, message, &own, now);
+        let is_request = matches!(message.body, Body::VoteRequest { .. });
+        if (is_request || matches!(message.body, Body::Vote { .. }))
+            && voter.status().leader.is_none()
+            && let Some(count) =
+                gate.terms_to_skip(&own, now, crc32c::crc32c(node.incarnation.as_bytes()).to_be_bytes()[0])
+        {
+            voter.skip_terms(count);
+        }
+        // Raft rejects a request with a stale term, and the candidate learns the current term from that.
+        is_admitted || is_request && message.term < voter.status().term
     }
 
     pub(super) fn note_failure(&self, settled: Result<(), VoterError>) {

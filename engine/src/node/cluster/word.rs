@@ -13,6 +13,8 @@
 //! | 9 | here | string host, u16 port where the broker that says it takes connections of others |
 //! | 10 | follow | u64 question · u64 index, u64 term of the last committed entry that is known to a broker without a vote |
 //! | 11 | news | u64 question · i32 leader of the quorum, −1 if none is known · list of i32 voters · u8 what · 0: list of {u64 index, u64 term, u32 length, records} behind that entry · 1: the bytes of a snapshot |
+//! | 25 | progress | i32 broker, uuid incarnation, u64 index of its durable metadata; from protocol version 4 |
+//! | 26 | diverged | u64 index of the receiver's last committed entry; from protocol version 4 |
 //! | 12 | stands | u8 whether the broker that says it may be given a vote · u64 index up to which it has the metadata |
 //! | 13 | describe | u64 question: how far is everybody? |
 //! | 14 | described | u64 question · u64 term, u64 committed index · list of {i32 node, uuid directory, u64 end} voters · list of {i32 node, u64 end} observers |
@@ -36,7 +38,7 @@ use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 use crate::controller::Reach;
 use crate::io::Address;
 use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
-use crate::metadata::{EncodedEntry, MetadataRecord, Position, ReplicaKey, encode_records};
+use crate::metadata::{EncodedEntry, MetadataProgress, MetadataRecord, Position, ReplicaKey, encode_records};
 use crate::quorum::{Committed, Message};
 use crate::replica::{
     Copied, Copies, Given, Lack, VerifyLogRequest, VerifyLogResponse, put_key, take_key, take_offset,
@@ -95,6 +97,10 @@ pub enum Word {
     /// To the quorum's leader, again and again: whether the broker that says it may be given a vote. Those that say nothing do not
     /// know yet that voters change.
     Stands { may_vote: bool, end: u64 },
+    /// The sender's durable metadata, or the receiver's as it last reported it.
+    Progress(MetadataProgress),
+    /// The active controller's response to a `Follow` whose position contradicts its log.
+    Diverged { index: u64 },
     /// Another broker was asked about the quorum.
     Describe { question: u64 },
     /// What its leader knows of it.
@@ -241,6 +247,11 @@ impl Word {
                 put(5, &[]);
                 copied.encode(&mut out);
             }
+            Word::Progress(progress) => {
+                put(25, &[]);
+                progress.encode(&mut out);
+            }
+            Word::Diverged { index } => put(26, &[*index]),
             Word::DiskFull => put(32, &[]),
             Word::Ails { is_slow } => {
                 put(6, &[]);
@@ -375,6 +386,14 @@ impl Word {
                 how @ (0 | 1) => r.end().map(|()| Word::Ails { is_slow: how == 1 }),
                 _ => Err(Malformed::Range),
             },
+            25 => {
+                let progress = MetadataProgress::decode(&mut r)?;
+                r.end().map(|()| Word::Progress(progress))
+            }
+            26 => {
+                let index = r.u64()?;
+                r.end().map(|()| Word::Diverged { index })
+            }
             32 => r.end().map(|()| Word::DiskFull),
             7 => Ok(Word::Lack(Lack::decode(r.0)?)),
             8 => Ok(Word::Given(Given::decode(bytes, 1)?)),
@@ -526,6 +545,8 @@ mod tests {
         };
         let mut words = vec![
             Word::Describe { question: 6 },
+            Word::Progress(MetadataProgress { node: NodeId(2), incarnation: Uuid::from_u128(3), index: 7 }),
+            Word::Diverged { index: 7 },
             Word::Described { question: 6, quorum },
             Word::Propose { question: 3, base, records },
             Word::Lack(lack),

@@ -9,7 +9,7 @@ use super::post::PeerSetup;
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
 use crate::node::core::Core;
-use crate::peer::{Dialling, GreetError, Myself, Refusal, Whom};
+use crate::peer::{Dialling, GreetError, Myself, Protocols, Refusal, Whom};
 
 /// How long a connection and its greeting may take.
 pub(crate) const GREETED_WITHIN: Duration = Duration::from_secs(2);
@@ -80,6 +80,12 @@ impl<R: Runtime> Core<R> {
                     outgoing.opened.set(outgoing.opened.get() + 1);
                     outgoing.protocol.set(host.protocol);
                     outgoing.window.borrow_mut().open(host.window);
+                    if core == CoreId(0)
+                        && host.protocol >= Protocols::REPLICA_RECOVERY
+                        && let Some(progress) = self.peers.progress_greetings.borrow().get(&node)
+                    {
+                        outgoing.window.borrow_mut().begin_with(progress.clone());
+                    }
                     if let Some(greeting) = self.peers.greeting.get().filter(|_| core == CoreId(0)) {
                         outgoing.window.borrow_mut().begin_with(greeting.clone());
                     }

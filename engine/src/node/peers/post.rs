@@ -102,6 +102,8 @@ pub struct Peers {
     pub(crate) met: RefCell<BTreeMap<NodeId, Address>>,
     /// What core 0 says first to that of another broker.
     pub(crate) greeting: OnceCell<Bytes>,
+    /// Follows the greeting: the metadata progress that each broker last reported.
+    pub(crate) progress_greetings: RefCell<BTreeMap<NodeId, Bytes>>,
 }
 
 impl Peers {
@@ -198,6 +200,11 @@ impl Peers {
     /// The number of the connection from a core of another broker, from 1 up; 0 while there is none.
     pub(crate) fn guest_connection(&self, from: (NodeId, CoreId)) -> u64 {
         self.incoming.borrow().get(&from).map_or(0, |incoming| incoming.guest.connection)
+    }
+
+    /// The incarnation of the broker whose core is connected to this one.
+    pub(crate) fn guest_incarnation(&self, from: (NodeId, CoreId)) -> Option<Uuid> {
+        self.incoming.borrow().get(&from).map(|incoming| incoming.guest.incarnation)
     }
 
     pub(crate) fn outgoing(&self, to: (NodeId, CoreId)) -> Rc<Outgoing> {

@@ -2,6 +2,7 @@
 
 use std::collections::hash_map::Entry;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use super::state::{Answer, Inbox, Place, Start};
 use crate::base::{Bug, LeaderEpoch, PartitionKey, planted};
@@ -44,7 +45,7 @@ impl<R: Runtime> Core<R> {
                     *inbox.keys_aside.borrow_mut().entry(copy.key).or_default() += 1;
                     aside.push(copy);
                 } else {
-                    self.take_for(&mut answer, &copy).await;
+                    self.take_for(place, &mut answer, &copy).await;
                 }
             }
             if aside.is_empty() {
@@ -66,7 +67,7 @@ impl<R: Runtime> Core<R> {
                 continue;
             };
             for copy in copies {
-                self.take_for(&mut answer, &copy).await;
+                self.take_for(place, &mut answer, &copy).await;
                 if let Entry::Occupied(mut left) = inbox.keys_aside.borrow_mut().entry(copy.key) {
                     *left.get_mut() -= 1;
                     if *left.get() == 0 {
@@ -79,9 +80,9 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Takes one copy of a message.
-    async fn take_for(self: &Rc<Self>, answer: &mut Answer, copy: &Copy) {
+    async fn take_for(self: &Rc<Self>, place: Place, answer: &mut Answer, copy: &Copy) {
         let work = self.begin_work();
-        let (what, ticket) = self.take_copy(copy).await;
+        let (what, ticket) = self.take_copy(place, copy).await;
         let Copy { key, turn, log_start, high_watermark, .. } = *copy;
         answer.last = answer.last.max(ticket);
         answer.copied.told.push(Told { key, turn, what });
@@ -97,9 +98,12 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Does what a leader asks. Gives what to tell it once the ticket is durable.
-    async fn take_copy(self: &Rc<Self>, copy: &Copy) -> (What, Option<Ticket>) {
+    async fn take_copy(self: &Rc<Self>, place: Place, copy: &Copy) -> (What, Option<Ticket>) {
         const REFUSED: (What, Option<Ticket>) = (What::Refused, None);
         let Copy { key, epoch, from, .. } = *copy;
+        if self.node.is_diverged.load(Ordering::Relaxed) {
+            return REFUSED;
+        }
         if self.shard.leader_epoch(key) < Some(epoch) && !self.is_told_of(key, epoch).await {
             return REFUSED;
         }
@@ -133,6 +137,9 @@ impl<R: Runtime> Core<R> {
             return REFUSED;
         }
         if matches!(copy.manner, Manner::Cut | Manner::Anew) {
+            if !self.is_registered_leader(place, key) && !planted(Bug::FollowOlderLeader) {
+                return REFUSED;
+            }
             if let Some(offset) = self.committed_divergence(copy) {
                 return (What::Ahead(offset), None);
             }
@@ -198,6 +205,14 @@ impl<R: Runtime> Core<R> {
             None if ends.durable < end => (What::Taken(end), Some(self.shard.last_ticket())),
             last => (What::Taken(end), last),
         }
+    }
+
+    /// Whether the local metadata names the sending process as the leader. The epoch alone does not prove that: a quorum that was
+    /// rolled back reuses epochs, and its leaders may connect before this broker has noticed the divergence.
+    fn is_registered_leader(&self, sender: Place, key: PartitionKey) -> bool {
+        let catalog = self.catalog();
+        catalog.image().partition(key).is_some_and(|state| state.leader == Some(sender.0))
+            && catalog.image().incarnation(sender.0) == self.peers.guest_incarnation(sender)
     }
 
     /// Cuts the log here, or begins it anew, if the leader says so.

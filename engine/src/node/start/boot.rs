@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use super::setup::Setup;
 use super::told::tell;
 use crate::base::{Now, TopicId};
@@ -12,8 +10,8 @@ use crate::config::BrokerSettings;
 use crate::controller::{Context, Start, read_only_image, start_records};
 use crate::io::Disk;
 use crate::metadata::{
-    AppendError, Belongs, Broker, ConfigResource, Image, MetadataRecord, OpenError, ReplicaKey, StartHistory,
-    belongs, has_journals,
+    AppendError, Belongs, Broker, ConfigResource, Image, MetadataRecord, OpenError, ProgressFile, ReplicaKey,
+    StartHistory, belongs, has_journals,
 };
 use crate::node::catalog::Catalog;
 use crate::node::cluster::founding::Membership;
@@ -87,11 +85,15 @@ pub async fn boot<D: Disk>(
         }
     }
     let image = member.certain().clone();
+    let stored_progress = if membership.is_alone() { None } else { ProgressFile::read(disk).await };
+    let stored_progress = stored_progress.unwrap_or_default();
     let node = Arc::new(Node {
         cluster: image.cluster().unwrap_or(membership.cluster),
         id: setup.settings.node_id,
         incarnation: membership.incarnation,
-        incarnations: record_start(disk, &image, own, membership).await,
+        starts: record_start(disk, &member, own, membership).await,
+        is_diverged: (stored_progress.diverged_at == Some(image.position().index)).into(),
+        stored_progress,
         data_dir: setup.data_dir.clone(),
         directory: setup.directory,
         advertised: setup.advertised.clone(),
@@ -133,26 +135,26 @@ async fn open_read_only<D: Disk>(
     Ok(member.into_read_only(image))
 }
 
-/// Adds this start to the directory's history, and returns the incarnations in it.
+/// Adds this start to the directory's history.
 async fn record_start<D: Disk>(
     disk: &D,
-    image: &Image,
+    member: &Member<D>,
     own: ReplicaKey,
     membership: &Membership,
-) -> Vec<Uuid> {
+) -> StartHistory {
     if membership.is_alone() {
-        return Vec::new();
+        return StartHistory::default();
     }
-    let registered = image.session(own.node).map(|session| session.incarnation);
-    let incarnations = StartHistory::read(disk)
-        .await
-        .map_or_else(|| Vec::from_iter(registered), |history| history.incarnations);
-    let mut history = StartHistory { cluster: image.cluster().unwrap_or(membership.cluster), incarnations };
-    history.push(membership.incarnation, registered);
+    let image = member.certain();
+    let (cluster, registered) = (image.cluster().unwrap_or(membership.cluster), image.incarnation(own.node));
+    let mut history =
+        StartHistory::read(disk).await.unwrap_or_else(|| StartHistory::assumed(cluster, registered));
+    history.cluster = cluster;
+    history.push(membership.incarnation, registered, member.log_end());
     if let Err(error) = history.write(disk).await {
         tracing::warn!(%error, "failed to record this start; the next start will treat the directory as restored from a copy");
     }
-    history.incarnations
+    history
 }
 
 /// What a broker without others tells its metadata: nobody else has partitions that it would move.
