@@ -16,7 +16,7 @@ use self::fixture::{
     STEP, TOPIC, await_isr, cluster, commit_offset, committed_offset, elect_preferred, eventually, flip_bit,
     init_producer, read_replica, replica, stop, transact, write,
 };
-use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::follower_reads::VERSION;
 
 /// Longer than the topic's `segment.ms`.

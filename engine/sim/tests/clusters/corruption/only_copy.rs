@@ -6,7 +6,7 @@ use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{ErrorCode, elect_leaders};
 
 use super::fixture::{
-    STEP, TOPIC, await_isr, cluster, eventually, interrupt_swap, read_replica, replica, stop, write,
+    STEP, await_isr, cluster, eventually, interrupt_swap, read_replica, replica, stop, write,
 };
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
