@@ -20,6 +20,11 @@ fn image(cluster: &Cluster, machine: usize) -> Image {
     cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone()
 }
 
+fn controller(cluster: &Cluster) -> usize {
+    let leads = |node: &Option<SimNode>| node.as_ref().is_some_and(|node| node.cores[0].leads_quorum());
+    cluster.nodes.iter().position(leads).expect("an active controller")
+}
+
 fn begin_start(cluster: &Cluster, machines: &[usize]) -> Vec<(usize, Starting)> {
     machines.iter().map(|&machine| (machine, cluster.starts_as(machine, id(machine)))).collect()
 }
@@ -171,9 +176,16 @@ fn a_voter_that_lags_after_a_power_loss_forms_a_quorum_with_one_other() {
 
 #[test]
 fn a_broker_whose_metadata_diverged_keeps_its_records_and_topics() {
-    // In one round the lagging voter was the active controller, so that both histories begin with an election.
-    for (restored, lagging, seed) in [(1, 2, 0), (2, 1, 0), (1, 2, 1), (2, 1, 1), (1, 2, 2), (2, 1, 2)] {
+    for seed in 0..4 {
         let mut cluster = Cluster::start(seed);
+        if controller(&cluster) == 0 {
+            cluster.kill(0);
+            cluster.universe.pass(SETTLED);
+            start(&mut cluster, &[0]);
+        }
+        // If the lagging voter was the active controller, both histories begin with an election for the same term.
+        let lagging = if seed == 0 { 3 - controller(&cluster) } else { controller(&cluster) };
+        let restored = 3 - lagging;
         create_on(&cluster, "orders", &[restored, 0, lagging]);
         let backup = cluster.universe.machine(restored).snapshot_disk();
         cluster.kill(lagging);
@@ -190,6 +202,9 @@ fn a_broker_whose_metadata_diverged_keeps_its_records_and_topics() {
         assert!(!starting[0].1.is_ready(), "seed {seed}: it joined the other history");
         assert_eq!(cluster.produce("orders", "next"), Some(2));
         (0..3).for_each(|machine| cluster.kill(machine));
+        cluster.universe.machine(0).edit_file("meta/progress", |bytes| {
+            assert_ne!(bytes[4..12], [0; 8], "seed {seed}: the divergence is not recorded");
+        });
         start_standalone(&mut cluster, true).expect("it starts");
         assert_eq!(values(&cluster, "orders"), ["first", "second"], "seed {seed}");
         assert_eq!(values(&cluster, "late"), ["first"], "seed {seed}");
@@ -226,9 +241,12 @@ fn a_rolled_back_sole_voter_adopts_the_metadata_of_its_observer() {
         cluster.start_all();
         let backup = cluster.universe.machine(0).snapshot_disk();
         create_on(&cluster, "late", &[0, 1]);
+        let incarnation = image(&cluster, 0).incarnation(NodeId(id(0))).expect("it is registered");
         stopped.iter().for_each(|&machine| cluster.kill(machine));
         cluster.universe.machine(0).restore_disk(&backup);
         start(&mut cluster, stopped);
+        let starts = &cluster.nodes[0].as_ref().expect("it runs").cores[0].node.starts;
+        assert_eq!(starts.log_end(incarnation), None, "its replicas are still trusted");
         assert_same_metadata(&cluster);
         assert_eq!(values(&cluster, "late"), ["first"]);
     }
