@@ -1,4 +1,4 @@
-//! Altering settings while brokers run.
+//! Dynamic configuration changes (AlterConfigs and IncrementalAlterConfigs).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,31 +7,31 @@ use crate::base::NodeId;
 use crate::config::{AlterOp, ConfigError, broker, own_group, topic};
 use crate::metadata::{ConfigResource, MetadataRecord};
 
-/// Whose settings a client alters.
+/// The resource whose configuration a client alters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AlterTarget {
-    /// A topic's, by name.
+    /// A topic, by name.
     Topic(String),
-    /// One broker's.
+    /// A single broker.
     Broker(NodeId),
-    /// All brokers'.
+    /// The cluster-wide broker defaults.
     AllBrokers,
-    /// A consumer group's, by its id, whether there is such a group or not.
+    /// A consumer group, by ID. The group does not have to exist.
     Group(String),
 }
 
-/// Longest id of a group that has settings of its own, bytes.
+/// The maximum length of the ID of a group with configuration overrides.
 const GROUP_ID_BYTES_MAX: usize = 1024;
 
-/// Groups that have settings of their own; a request that finds as many adds none.
+/// Once this many groups have configuration overrides, requests to configure further groups are rejected.
 const GROUPS_MAX: usize = 10_000;
 
-/// What to do with a resource's settings.
+/// A change to a resource's configuration. Each setting may appear only once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Alteration {
-    /// These, in order, each name once; others stay (IncrementalAlterConfigs).
+    /// Applies the operations in order and leaves other settings unchanged (IncrementalAlterConfigs).
     Some(Vec<(String, AlterOp)>),
-    /// These and no others are set from then on, each name once (AlterConfigs).
+    /// Replaces all overrides with these values (AlterConfigs).
     All(Vec<(String, String)>),
 }
 
@@ -43,41 +43,42 @@ impl Alteration {
         }
     }
 
-    /// The same as operations on what is set now.
+    /// Expresses the change as incremental operations on the current overrides, `old`.
     fn ops(&self, old: &BTreeMap<String, String>) -> Vec<(String, AlterOp)> {
         match self {
             Alteration::Some(ops) => ops.clone(),
             Alteration::All(values) => {
                 let kept = |name: &String| values.iter().any(|(n, _)| n == name);
-                let gone = old.keys().filter(|name| !kept(name)).map(|name| (name.clone(), AlterOp::Delete));
-                gone.chain(values.iter().map(|(n, v)| (n.clone(), AlterOp::Set(v.clone())))).collect()
+                let deleted =
+                    old.keys().filter(|name| !kept(name)).map(|name| (name.clone(), AlterOp::Delete));
+                deleted.chain(values.iter().map(|(n, v)| (n.clone(), AlterOp::Set(v.clone())))).collect()
             }
         }
     }
 }
 
-/// Alterations of one resource, all or none.
+/// An atomic configuration change for one resource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AlterConfigs {
-    /// Whose.
+    /// The resource to alter.
     pub target: AlterTarget,
-    /// What.
+    /// The change to apply.
     pub alteration: Alteration,
 }
 
-/// Decides on alterations, each resource by itself.
+/// Validates configuration changes and returns their records. Each resource succeeds or fails independently.
 #[must_use]
 pub fn alter_configs(cx: Context<'_>, requests: &[AlterConfigs], validate_only: bool) -> Decision<()> {
-    let mut asked: BTreeMap<&AlterTarget, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&AlterTarget, usize> = BTreeMap::new();
     for request in requests {
-        *asked.entry(&request.target).or_default() += 1;
+        *occurrences.entry(&request.target).or_default() += 1;
     }
     let mut records = Vec::new();
     let replies = requests
         .iter()
         .map(|request| {
-            if asked[&request.target] > 1 {
-                return Err(Refused::new(Why::InvalidRequest, "the resource is named twice in this request"));
+            if occurrences[&request.target] > 1 {
+                return Err(Refused::new(Why::InvalidRequest, "duplicate resource in the request"));
             }
             let changes = alter_one(cx, request)?;
             if !validate_only {
@@ -93,7 +94,7 @@ fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataReco
     let mut seen = BTreeSet::new();
     let names = request.alteration.names();
     if let Some(name) = names.iter().find(|name| !seen.insert(**name)) {
-        let message = format!("{name:.249} is named twice for this resource");
+        let message = format!("duplicate setting {name:.249} for this resource");
         return Err(Refused::new(Why::InvalidRequest, message));
     }
     let resource = match &request.target {
@@ -101,13 +102,17 @@ fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataReco
         AlterTarget::Topic(name) => match cx.image.topic(name) {
             Some(topic) => ConfigResource::Topic(topic.id),
             None => {
-                let message = format!("no topic {name:.249}");
+                let message = format!("topic {name:.249} does not exist");
                 return Err(Refused::new(Why::UnknownTopicOrPartition, message));
             }
         },
         AlterTarget::Broker(node) if *node == cx.node() => ConfigResource::Broker(*node),
         AlterTarget::Broker(node) => {
-            let message = format!("broker {} was asked to alter broker {}", cx.node().0, node.0);
+            let message = format!(
+                "broker {} cannot alter broker {}; send the request to that broker",
+                cx.node().0,
+                node.0
+            );
             return Err(Refused::new(Why::InvalidRequest, message));
         }
         AlterTarget::AllBrokers => ConfigResource::AllBrokers,
@@ -134,14 +139,14 @@ fn alter_group(
         return Err(Refused::new(Why::InvalidRequest, "Default group resources are not allowed."));
     }
     if group.len() > GROUP_ID_BYTES_MAX {
-        let message = format!("a group with settings has an id of at most {GROUP_ID_BYTES_MAX} bytes");
+        let message = format!("cannot configure a group whose ID exceeds {GROUP_ID_BYTES_MAX} bytes");
         return Err(Refused::new(Why::InvalidRequest, message));
     }
-    let nothing = BTreeMap::new();
+    let empty = BTreeMap::new();
     let groups = cx.image.group_configs();
-    let old = groups.get(group).unwrap_or(&nothing);
+    let old = groups.get(group).unwrap_or(&empty);
     if old.is_empty() && groups.len() >= GROUPS_MAX {
-        let message = format!("{GROUPS_MAX} groups have settings of their own already");
+        let message = format!("the limit of {GROUPS_MAX} groups with configuration overrides is reached");
         return Err(Refused::new(Why::PolicyViolation, message));
     }
     let new = own_group::alter(old, &alteration.ops(old), cx.settings)?;
@@ -150,8 +155,7 @@ fn alter_group(
     Ok(difference(old, &new, set, |name| MetadataRecord::GroupConfigRemoved { group: group(), name }))
 }
 
-/// Refuses settings that a running broker does not take, as Kafka does: not with the code of a bad value. Unset they
-/// may be.
+/// Rejects changes to static broker settings with INVALID_REQUEST, as Kafka does. Deleting such a setting is allowed.
 fn check_dynamic(ops: &[(String, AlterOp)]) -> Result<(), Refused> {
     let sets = ops.iter().filter(|(_, op)| *op != AlterOp::Delete).map(|(name, _)| name.as_str());
     let fixed: Vec<&str> = sets.filter(|name| broker::def(name).is_some_and(|def| !def.dynamic)).collect();
@@ -162,20 +166,20 @@ fn check_dynamic(ops: &[(String, AlterOp)]) -> Result<(), Refused> {
     Err(Refused::new(Why::InvalidRequest, message))
 }
 
-/// A broker's bad value is INVALID_REQUEST in Kafka, where a topic's is INVALID_CONFIG.
+/// Kafka reports an invalid value as INVALID_REQUEST for a broker, but as INVALID_CONFIG for a topic.
 fn of_broker(error: ConfigError) -> Refused {
-    let why = if broker::def(&error.name).is_some() { Why::InvalidRequest } else { Why::InvalidConfig };
-    Refused::new(why, error.to_string())
+    let kind = if broker::def(&error.name).is_some() { Why::InvalidRequest } else { Why::InvalidConfig };
+    Refused::new(kind, error.to_string())
 }
 
-/// The records that turn one level's overrides into others.
+/// The records that change a resource's overrides from `old` to `new`.
 fn difference(
     old: &BTreeMap<String, String>,
     new: &BTreeMap<String, String>,
     set: impl Fn(String, String) -> MetadataRecord,
     removed: impl Fn(String) -> MetadataRecord,
 ) -> Vec<MetadataRecord> {
-    let gone = old.keys().filter(|name| !new.contains_key(*name)).cloned();
-    let other = new.iter().filter(|(name, value)| old.get(*name) != Some(*value));
-    gone.map(removed).chain(other.map(|(name, value)| set(name.clone(), value.clone()))).collect()
+    let deleted = old.keys().filter(|name| !new.contains_key(*name)).cloned();
+    let updated = new.iter().filter(|(name, value)| old.get(*name) != Some(*value));
+    deleted.map(removed).chain(updated.map(|(name, value)| set(name.clone(), value.clone()))).collect()
 }

@@ -11,45 +11,46 @@ use crate::base::{NodeId, PartitionKey, TopicId};
 use crate::config::topic;
 use crate::metadata::{ConfigResource, MetadataRecord, folded};
 
-/// A topic that a client asks for.
+/// One topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CreateTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; −1 for the broker's default or what `assignments` say.
+    /// The partition count, or −1 to use `assignments` or the broker default.
     pub partitions: i32,
-    /// How many replicas; −1 for the broker's default or what `assignments` say.
+    /// The replication factor, or −1 to use `assignments` or the broker default.
     pub replication_factor: i16,
-    /// The nodes of each partition, by its index; empty to leave it to the broker.
+    /// The replicas for each partition index. If empty, replicas are placed automatically.
     pub assignments: Vec<(i32, Vec<NodeId>)>,
-    /// Overrides; a null value is refused.
+    /// Configuration overrides. Null values are rejected.
     pub configs: Vec<(String, Option<String>)>,
 }
 
 impl CreateTopic {
-    /// A topic as auto-creation wants it: all defaults.
+    /// A request that uses all broker defaults, as for automatic topic creation.
     #[must_use]
     pub fn with_defaults(name: impl Into<String>) -> CreateTopic {
         CreateTopic { name: name.into(), partitions: -1, replication_factor: -1, ..CreateTopic::default() }
     }
 }
 
-/// A topic that was created, or would have been.
+/// A topic that was created, or that passed a validate-only request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatedTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its identity; [`TopicId::ZERO`] if it was only validated.
+    /// The topic ID, or [`TopicId::ZERO`] for a validate-only request.
     pub id: TopicId,
-    /// Its partitions.
+    /// The partition count.
     pub partitions: i32,
-    /// Its replicas.
+    /// The number of replicas per partition.
     pub replication_factor: i16,
-    /// Its overrides, to describe it.
+    /// The topic's configuration overrides, for the response.
     pub configs: BTreeMap<String, String>,
 }
 
-/// Decides on new topics, each by itself. `new_id` gives a fresh random uuid at each call.
+/// Validates new topics and places their replicas. Each topic succeeds or fails independently. `new_id` must return a
+/// new random UUID on each call.
 #[must_use]
 pub fn create_topics(
     cx: Context<'_>,
@@ -57,25 +58,25 @@ pub fn create_topics(
     validate_only: bool,
     mut new_id: impl FnMut() -> Uuid,
 ) -> Decision<CreatedTopic> {
-    let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for request in requests {
-        *asked.entry(request.name.as_str()).or_default() += 1;
+        *occurrences.entry(request.name.as_str()).or_default() += 1;
     }
-    let mut batch = Batch { cx, taken: BTreeMap::new(), room: Room::of(cx), records: Vec::new() };
+    let mut batch = Batch { cx, accepted_names: BTreeMap::new(), placer: Room::of(cx), records: Vec::new() };
     let replies = requests
         .iter()
         .map(|request| {
-            if asked[request.name.as_str()] > 1 {
-                return Err(Refused::new(Why::InvalidRequest, "the topic is named twice in this request"));
+            if occurrences[request.name.as_str()] > 1 {
+                return Err(Refused::new(Why::InvalidRequest, "duplicate topic in the request"));
             }
-            let (shape, configs) = batch.check(request)?;
+            let (size, configs) = batch.check(request)?;
             let id = if validate_only { TopicId::ZERO } else { TopicId(new_id()) };
-            batch.add(request, id, shape, &configs);
+            batch.add(request, id, size, &configs);
             Ok(CreatedTopic {
                 name: request.name.clone(),
                 id,
-                partitions: shape.partitions as i32,
-                replication_factor: shape.replicas as i16,
+                partitions: size.partitions as i32,
+                replication_factor: size.replicas as i16,
                 configs,
             })
         })
@@ -84,19 +85,19 @@ pub fn create_topics(
     Decision { records, replies }
 }
 
-/// How large a topic is.
+/// A topic's partition count and replication factor.
 #[derive(Clone, Copy)]
 struct Shape {
     partitions: usize,
-    /// Of each partition.
+    /// The number of replicas per partition.
     replicas: usize,
 }
 
 struct Batch<'a> {
     cx: Context<'a>,
-    /// Names that will exist, by their folded form.
-    taken: BTreeMap<String, String>,
-    room: Room,
+    /// The names accepted earlier in this request, keyed by the form in which `.` and `_` are equal.
+    accepted_names: BTreeMap<String, String>,
+    placer: Room,
     records: Vec<MetadataRecord>,
 }
 
@@ -105,7 +106,7 @@ impl Batch<'_> {
         let name = &request.name;
         check_topic_name(name)?;
         let existing = self.cx.image.topic_spelled_like(name).map(|topic| &topic.name);
-        match existing.or_else(|| self.taken.get(&folded(name))) {
+        match existing.or_else(|| self.accepted_names.get(&folded(name))) {
             Some(other) if other == name => {
                 return Err(Refused::new(Why::TopicAlreadyExists, format!("topic {name} already exists")));
             }
@@ -115,12 +116,12 @@ impl Batch<'_> {
             }
             None => {}
         }
-        let shape = if request.assignments.is_empty() {
+        let size = if request.assignments.is_empty() {
             self.check_counts(request)?
         } else {
             self.check_assignments(request)?
         };
-        self.room.check(0, shape.partitions, shape.replicas)?;
+        self.placer.check(0, size.partitions, size.replicas)?;
         let mut configs = BTreeMap::new();
         for (key, value) in &request.configs {
             let Some(value) = value else {
@@ -129,7 +130,7 @@ impl Batch<'_> {
             configs.insert(key.clone(), value.trim().to_owned());
         }
         topic::parse(&configs, self.cx.settings)?;
-        Ok((shape, configs))
+        Ok((size, configs))
     }
 
     fn check_counts(&self, request: &CreateTopic) -> Result<Shape, Refused> {
@@ -138,7 +139,7 @@ impl Batch<'_> {
             n => n,
         };
         let Some(partitions) = usize::try_from(partitions).ok().filter(|&n| n > 0) else {
-            let message = format!("{partitions} partitions; it must be at least 1 (or -1 for the default)");
+            let message = format!("partition count {partitions} must be at least 1 (or -1 for the default)");
             return Err(Refused::new(Why::InvalidPartitions, message));
         };
         let replicas = match request.replication_factor {
@@ -146,7 +147,7 @@ impl Batch<'_> {
             n => n,
         };
         if replicas < 1 {
-            let message = format!("{replicas} replicas; it must be at least 1 (or -1 for the default)");
+            let message = format!("replication factor {replicas} must be at least 1 (or -1 for the default)");
             return Err(Refused::new(Why::InvalidReplicationFactor, message));
         }
         Ok(Shape { partitions, replicas: replicas as usize })
@@ -161,23 +162,23 @@ impl Batch<'_> {
         let indexes: BTreeSet<i32> = request.assignments.iter().map(|(index, _)| *index).collect();
         let consecutive = indexes.iter().copied().eq(0..request.assignments.len() as i32);
         if !consecutive {
-            return refuse("partitions must be numbered from 0 without a gap, each once".into());
+            return refuse("assigned partitions must be numbered consecutively from 0".into());
         }
         let replicas = request.assignments.first().map_or(1, |(_, nodes)| nodes.len());
         for (index, nodes) in &request.assignments {
-            self.room.check_replicas(*index as usize, nodes, replicas)?;
+            self.placer.check_replicas(*index as usize, nodes, replicas)?;
         }
         Ok(Shape { partitions: request.assignments.len(), replicas })
     }
 
-    fn add(&mut self, request: &CreateTopic, id: TopicId, shape: Shape, configs: &BTreeMap<String, String>) {
-        self.taken.insert(folded(&request.name), request.name.clone());
+    fn add(&mut self, request: &CreateTopic, id: TopicId, size: Shape, configs: &BTreeMap<String, String>) {
+        self.accepted_names.insert(folded(&request.name), request.name.clone());
         self.records.push(MetadataRecord::TopicCreated { id, name: request.name.clone() });
         let placed: BTreeMap<i32, &Vec<NodeId>> = request.assignments.iter().map(|(i, n)| (*i, n)).collect();
-        for index in 0..shape.partitions as i32 {
+        for index in 0..size.partitions as i32 {
             let state = match placed.get(&index) {
-                Some(nodes) => self.room.place_on((*nodes).clone()),
-                None => self.room.place(shape.replicas),
+                Some(nodes) => self.placer.place_on((*nodes).clone()),
+                None => self.placer.place(size.replicas),
             };
             let key = PartitionKey { topic: id, index };
             self.records.push(MetadataRecord::PartitionCreated { key, state });

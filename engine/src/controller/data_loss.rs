@@ -6,8 +6,8 @@ use super::membership::next_state;
 use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
 
-/// The leader of `epoch` resigns because `follower` has committed records that the leader lacks. The next election includes
-/// that follower.
+/// The leader of `epoch` resigns because `follower` has committed records that the leader lacks. The next election
+/// includes that follower.
 #[must_use]
 pub fn resign_record(
     image: &Image,
@@ -38,7 +38,8 @@ pub fn accept_loss_record(image: &Image, key: PartitionKey, epoch: LeaderEpoch) 
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
-/// Moves the whole ELR to the last known ELR: its members have missed a DeleteRecords that `leader` is about to acknowledge.
+/// Moves the whole ELR to the last known ELR: its members have missed a DeleteRecords that `leader` is about to
+/// acknowledge.
 #[must_use]
 pub fn demote_elr_record(image: &Image, key: PartitionKey, leader: NodeId) -> Option<MetadataRecord> {
     let old = image.partition(key).filter(|old| old.leader == Some(leader) && !old.elr.is_empty())?;

@@ -6,42 +6,42 @@ use super::{Context, Decision, Refused, Why};
 use crate::base::TopicId;
 use crate::metadata::{Image, MetadataRecord};
 
-/// A topic that a client wants gone.
+/// One topic of a DeleteTopics request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DeleteTopic {
-    /// By its name.
+    /// A topic identified by name.
     Name(String),
-    /// By its identity.
+    /// A topic identified by ID.
     Id(TopicId),
 }
 
 /// A topic that was deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeletedTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its identity.
+    /// The topic ID.
     pub id: TopicId,
 }
 
-/// Parts a request into the topics that it names once and those that it names again, by the name or by the id, each
-/// of these once. Who names a topic twice may have meant another: it is to be refused, and nothing of it deleted.
+/// Splits a request into topics that appear once and topics that appear repeatedly, whether by name or by ID. Each
+/// duplicate is returned once. The caller must reject duplicates, because the client may have meant a different topic.
 #[must_use]
 pub fn part_repeated(image: &Image, requests: Vec<DeleteTopic>) -> (Vec<DeleteTopic>, Vec<DeleteTopic>) {
-    let meant = |request: &DeleteTopic| {
+    let resolve = |request: &DeleteTopic| {
         let topic = match request {
             DeleteTopic::Name(name) => image.topic(name),
             DeleteTopic::Id(_) => None,
         };
         topic.map_or_else(|| request.clone(), |topic| DeleteTopic::Id(topic.id))
     };
-    let mut times: BTreeMap<DeleteTopic, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<DeleteTopic, usize> = BTreeMap::new();
     for request in &requests {
-        *times.entry(meant(request)).or_default() += 1;
+        *occurrences.entry(resolve(request)).or_default() += 1;
     }
     let (mut once, mut repeated) = (Vec::new(), Vec::new());
     for request in requests {
-        match times.insert(meant(&request), 0) {
+        match occurrences.insert(resolve(&request), 0) {
             Some(1) => once.push(request),
             Some(0) | None => {}
             Some(_) => repeated.push(request),
@@ -50,11 +50,11 @@ pub fn part_repeated(image: &Image, requests: Vec<DeleteTopic>) -> (Vec<DeleteTo
     (once, repeated)
 }
 
-/// Decides on deletions, each by itself.
+/// Validates topic deletions and returns their records. Each topic succeeds or fails independently.
 #[must_use]
 pub fn delete_topics(cx: Context<'_>, requests: &[DeleteTopic]) -> Decision<DeletedTopic> {
     let mut records = Vec::new();
-    let mut gone = BTreeSet::new();
+    let mut deleted = BTreeSet::new();
     let replies = requests
         .iter()
         .map(|request| {
@@ -64,16 +64,15 @@ pub fn delete_topics(cx: Context<'_>, requests: &[DeleteTopic]) -> Decision<Dele
             }
             let found = match request {
                 DeleteTopic::Name(name) => cx.image.topic(name).ok_or_else(|| {
-                    Refused::new(Why::UnknownTopicOrPartition, format!("no topic {name:.249}"))
+                    Refused::new(Why::UnknownTopicOrPartition, format!("topic {name:.249} does not exist"))
                 }),
-                DeleteTopic::Id(id) => cx
-                    .image
-                    .topic_by_id(*id)
-                    .ok_or_else(|| Refused::new(Why::UnknownTopicId, format!("no topic with id {id}"))),
+                DeleteTopic::Id(id) => cx.image.topic_by_id(*id).ok_or_else(|| {
+                    Refused::new(Why::UnknownTopicId, format!("topic ID {id} does not exist"))
+                }),
             };
             let topic = found?;
-            if !gone.insert(topic.id) {
-                return Err(Refused::new(Why::InvalidRequest, "the topic is named twice in this request"));
+            if !deleted.insert(topic.id) {
+                return Err(Refused::new(Why::InvalidRequest, "duplicate topic in the request"));
             }
             records.push(MetadataRecord::TopicDeleted { id: topic.id });
             Ok(DeletedTopic { name: topic.name.clone(), id: topic.id })

@@ -1,4 +1,4 @@
-//! Leaders that somebody asks for: a preferred leader, the first of the replicas, leads again at once.
+//! Preferred leader elections requested through ElectLeaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::{Context, Decision, PARTITIONS_PER_REQUEST_MAX, Refused, Why};
 use crate::base::PartitionKey;
 use crate::metadata::{Image, PartitionState};
 
-/// Decides on partitions by topic and index, each by itself.
+/// Moves the leadership of each requested partition to its first replica. Each succeeds or fails independently.
 #[must_use]
 pub fn elect_preferred(cx: Context<'_>, requests: &[(Arc<str>, i32)]) -> Decision<()> {
     let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
@@ -17,10 +17,10 @@ pub fn elect_preferred(cx: Context<'_>, requests: &[(Arc<str>, i32)]) -> Decisio
         let PartitionState { replicas, isr, leader, .. } = old;
         let first = replicas.first().copied();
         let Some(preferred) = first.filter(|_| first != *leader && seen.insert(key)) else {
-            return Err(Refused::new(Why::ElectionNotNeeded, "its preferred leader leads it"));
+            return Err(Refused::new(Why::ElectionNotNeeded, "the preferred replica is already the leader"));
         };
         if !isr.contains(&preferred) || !cx.image.is_live(preferred) {
-            let message = format!("broker {} is not there, or not in sync", preferred.0);
+            let message = format!("preferred leader {} is offline or not in the ISR", preferred.0);
             return Err(Refused::new(Why::PreferredLeaderNotAvailable, message));
         }
         if leader.is_none() {
@@ -28,7 +28,7 @@ pub fn elect_preferred(cx: Context<'_>, requests: &[(Arc<str>, i32)]) -> Decisio
             return Err(Refused::new(Why::PreferredLeaderNotAvailable, message));
         }
         if records.len() >= PARTITIONS_PER_REQUEST_MAX {
-            let message = format!("more than {PARTITIONS_PER_REQUEST_MAX} partitions in one request");
+            let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
             return Err(Refused::new(Why::PolicyViolation, message));
         }
         records.push(changed(key, old, isr.clone(), Some(preferred)));
@@ -38,7 +38,7 @@ pub fn elect_preferred(cx: Context<'_>, requests: &[(Arc<str>, i32)]) -> Decisio
     Decision { records, replies }
 }
 
-/// A partition by topic and index.
+/// Looks up a partition by topic name and index.
 pub(super) fn find<'a>(
     image: &'a Image,
     name: &str,
@@ -49,7 +49,7 @@ pub(super) fn find<'a>(
         Some((PartitionKey { topic: topic.id, index }, state))
     });
     found.ok_or_else(|| {
-        let message = format!("there is no partition {index} of {name:.249}");
+        let message = format!("partition {name:.249}-{index} does not exist");
         Refused::new(Why::UnknownTopicOrPartition, message)
     })
 }

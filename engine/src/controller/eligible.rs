@@ -1,11 +1,11 @@
 //! Eligible leader replicas (ELR, KIP-966).
 //!
-//! The high watermark does not advance while the ISR is below `min.insync.replicas`, so a replica that leaves the ISR then
-//! still has every committed record. Decisions move each replica that leaves the ISR to the ELR, and [`prune_elr`] empties
-//! the ELR wherever the high watermark may advance.
+//! The high watermark does not advance while the ISR is below `min.insync.replicas`, so a replica that leaves the ISR
+//! then still has every committed record. Decisions move each replica that leaves the ISR to the ELR, and [`prune_elr`]
+//! empties the ELR wherever the high watermark may advance.
 //!
-//! Brokers can disagree about `min.insync.replicas`, and it can be lowered. Safety does not depend on it: a leader holds the
-//! high watermark for as long as the metadata lists any ELR or last known ELR.
+//! Brokers can disagree about `min.insync.replicas`, and it can be lowered. Safety does not depend on it: a leader
+//! holds the high watermark for as long as the metadata lists any ELR or last known ELR.
 
 use super::level::has_elr;
 use crate::base::{NodeId, TopicId};

@@ -7,19 +7,19 @@ use super::{Context, Decision, Refused, Why};
 use crate::base::{NodeId, PartitionKey};
 use crate::metadata::{MetadataRecord, PartitionState};
 
-/// A topic that a client wants larger.
+/// One topic of a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GrowTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Partitions in all, not how many more.
+    /// The new total partition count.
     pub partitions: i32,
-    /// The nodes of each new partition; `None` to leave it to the broker.
+    /// The replicas of each new partition, or `None` to place them automatically.
     pub assignments: Option<Vec<Vec<NodeId>>>,
 }
 
-/// Decides on larger topics, each by itself. Partitions of the topics `fixed` are never added: what one
-/// holds is found by a hash over their number.
+/// Adds partitions to topics. Each topic succeeds or fails independently. Topics in `fixed` are rejected, because their
+/// keys are located by a hash modulo the partition count.
 #[must_use]
 pub fn grow_topics(
     cx: Context<'_>,
@@ -27,23 +27,23 @@ pub fn grow_topics(
     fixed: &[&str],
     validate_only: bool,
 ) -> Decision<()> {
-    let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for request in requests {
-        *asked.entry(request.name.as_str()).or_default() += 1;
+        *occurrences.entry(request.name.as_str()).or_default() += 1;
     }
-    let mut room = Room::of(cx);
+    let mut placer = Room::of(cx);
     let mut records = Vec::new();
     let replies = requests
         .iter()
         .map(|request| {
-            if asked[request.name.as_str()] > 1 {
-                return Err(Refused::new(Why::InvalidRequest, "the topic is named twice in this request"));
+            if occurrences[request.name.as_str()] > 1 {
+                return Err(Refused::new(Why::InvalidRequest, "duplicate topic in the request"));
             }
             if fixed.contains(&&*request.name) {
                 let message = format!("the number of partitions of {} cannot be changed", request.name);
                 return Err(Refused::new(Why::InvalidPartitions, message));
             }
-            grow(cx, request, &mut room, &mut records)
+            grow(cx, request, &mut placer, &mut records)
         })
         .collect();
     if validate_only {
@@ -55,12 +55,12 @@ pub fn grow_topics(
 fn grow(
     cx: Context<'_>,
     request: &GrowTopic,
-    room: &mut Room,
+    placer: &mut Room,
     records: &mut Vec<MetadataRecord>,
 ) -> Result<(), Refused> {
     let name = &request.name;
     let Some(topic) = cx.image.topic(name) else {
-        return Err(Refused::new(Why::UnknownTopicOrPartition, format!("no topic {name:.249}")));
+        return Err(Refused::new(Why::UnknownTopicOrPartition, format!("topic {name:.249} does not exist")));
     };
     let old = topic.partitions.len();
     let new = usize::try_from(request.partitions).ok().and_then(|n| n.checked_sub(old)).filter(|&n| n > 0);
@@ -74,7 +74,7 @@ fn grow(
         };
         return Err(Refused::new(Why::InvalidPartitions, message));
     };
-    // New partitions have as many replicas as the first one, or shall have.
+    // New partitions use the replication factor of partition 0, or its target if it is being reassigned.
     let wanted = |partition: &PartitionState| {
         partition.reassignment.as_ref().map_or(partition.replicas.len(), |moves| moves.to.len())
     };
@@ -85,15 +85,15 @@ fn grow(
             return Err(Refused::new(Why::InvalidReplicaAssignment, message));
         }
         for (index, nodes) in (old..).zip(assignments) {
-            room.check_replicas(index, nodes, replicas)?;
+            placer.check_replicas(index, nodes, replicas)?;
         }
     }
-    room.check(old, new, replicas)?;
-    for place in 0..new {
-        let key = PartitionKey { topic: topic.id, index: (old + place) as i32 };
+    placer.check(old, new, replicas)?;
+    for slot in 0..new {
+        let key = PartitionKey { topic: topic.id, index: (old + slot) as i32 };
         let state = match &request.assignments {
-            Some(assignments) => room.place_on(assignments[place].clone()),
-            None => room.place(replicas),
+            Some(assignments) => placer.place_on(assignments[slot].clone()),
+            None => placer.place(replicas),
         };
         records.push(MetadataRecord::PartitionCreated { key, state });
     }

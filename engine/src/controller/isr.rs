@@ -41,7 +41,8 @@ impl IsrChange {
     }
 }
 
-/// Grants the requests of `leader` that are still current. Followers that are fenced, or have restarted since, are left out.
+/// Grants the requests of `leader` that are still current. Followers that are fenced, or have restarted since, are left
+/// out.
 #[must_use]
 pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<MetadataRecord> {
     let granted = changes.iter().filter_map(|change| {

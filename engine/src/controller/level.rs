@@ -1,8 +1,8 @@
-//! Records of a new kind are written only once every broker can read them.
+//! The metadata version, which ensures that a new record type is written only once every broker can read it.
 //!
-//! A cluster whose brokers were exchanged for newer ones writes what it wrote before, so each of them can go back. The first change
-//! that needs more raises the feature `ringlog.metadata.version`, for good, if all registered brokers are there to say that they
-//! know it.
+//! An upgraded cluster keeps writing the old record types, so its brokers can still be downgraded. The first change
+//! that needs a newer type permanently raises the feature `ringlog.metadata.version`. That requires every registered
+//! broker to be reachable and to support the new version.
 
 use crate::base::NodeId;
 use crate::metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord};
@@ -20,7 +20,8 @@ pub(super) fn has_elr(image: &Image) -> bool {
     metadata_version(image) >= ELR_LEVEL.into()
 }
 
-/// The record that raises the metadata version to `level`, if it is lower. [`raise_level`] checks that all brokers support it.
+/// The record that raises the metadata version to `level`, if it is lower. [`required_upgrade`] checks that all brokers
+/// support it.
 #[must_use]
 pub fn upgrade_record(image: &Image, level: u8) -> Option<MetadataRecord> {
     let level = u16::from(level);
@@ -28,11 +29,11 @@ pub fn upgrade_record(image: &Image, level: u8) -> Option<MetadataRecord> {
         .then(|| MetadataRecord::FeatureSet { name: METADATA_VERSION.to_owned(), level })
 }
 
-/// What has to be written before these records. `level_of` is the newest [level](MetadataRecord::level) that a broker reads,
-/// `None` of one that is away.
+/// The metadata version upgrade, if any, that must be written before `records`. `level_of` returns the highest
+/// [version](MetadataRecord::level) that a broker supports, or `None` if the broker is unreachable.
 ///
 /// # Errors
-/// A broker that may not be able to read them.
+/// Returns the ID of a broker that may be unable to read the records.
 pub fn raise_level(
     image: &Image,
     records: &[MetadataRecord],
@@ -52,7 +53,7 @@ mod tests {
     use crate::metadata::Broker;
 
     #[test]
-    fn a_new_kind_waits_for_every_broker_once() {
+    fn a_new_record_type_needs_support_from_every_broker_until_the_version_is_raised() {
         let broker = Broker { rack: None, endpoints: Vec::new() };
         let old = [MetadataRecord::BrokerRegistered { node: NodeId(2), broker }];
         let new = [MetadataRecord::TokenRemoved { id: "t".to_owned() }];

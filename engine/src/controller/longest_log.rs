@@ -1,9 +1,9 @@
 //! Elections for leaderless partitions, which compare the logs of the replicas.
 //!
 //! After an outage, membership in the ISR proves little: a broker can return with a truncated journal or a restored
-//! directory without knowing it. The candidates are the ISR, the ELR and the last known ELR. Each of them once had every
-//! committed record, so the greatest (last epoch, log end) among them has those records if any of them does. That does not
-//! hold for other replicas, whose logs may end with uncommitted records of a later epoch.
+//! directory without knowing it. The candidates are the ISR, the ELR and the last known ELR. Each of them once had
+//! every committed record, so the greatest (last epoch, log end) among them has those records if any of them does. That
+//! does not hold for other replicas, whose logs may end with uncommitted records of a later epoch.
 
 use std::cmp::Reverse;
 
@@ -67,8 +67,8 @@ pub(super) fn is_leaderless(image: &Image, state: &PartitionState) -> bool {
     state.leader.is_none_or(|leader| !image.is_live(leader))
 }
 
-/// An election needs one member of the ISR or ELR. If both are empty it needs the whole last known ELR, because any one of
-/// those replicas may be the only one that lost nothing.
+/// An election needs one member of the ISR or ELR. If both are empty it needs the whole last known ELR, because any one
+/// of those replicas may be the only one that lost nothing.
 pub(super) fn has_candidates(state: &PartitionState, is_available: impl Fn(NodeId) -> bool) -> bool {
     if state.eligible().next().is_some() {
         return state.eligible().any(is_available);
@@ -76,7 +76,8 @@ pub(super) fn has_candidates(state: &PartitionState, is_available: impl Fn(NodeI
     !state.last_known_elr.is_empty() && state.last_known_elr.iter().copied().all(is_available)
 }
 
-/// Elects a leader, or demotes candidates that provably lack committed records. `None` means that the election must wait.
+/// Elects a leader, or demotes candidates that provably lack committed records. `None` means that the election must
+/// wait.
 #[must_use]
 pub fn elect_longest_log(
     image: &Image,
@@ -103,8 +104,8 @@ pub fn elect_longest_log(
     }
 
     let trusted = complete.iter().filter(|(node, _)| known.is_eligible(*node)).count();
-    // A majority includes an intact log unless most replicas are damaged. A partition that still names its fenced leader has
-    // no restarted replica in its ISR.
+    // A majority includes an intact log unless most replicas are corrupt. A partition that still names its fenced
+    // leader has no restarted replica in its ISR.
     let is_certain = 2 * trusted > old.replicas.len() || old.leader.is_some();
     // If the candidates may be incomplete, an out-of-sync replica may be the only one with some committed records.
     let awaits_all = trusted == 0 || !short.is_empty();
@@ -127,8 +128,8 @@ fn is_candidate(state: &PartitionState, node: NodeId) -> bool {
     state.is_eligible(node) || state.last_known_elr.contains(&node)
 }
 
-/// The best of `logs`, which are in assignment order. Another replica replaces the best candidate only if every candidate may
-/// have lost records and that replica's log contains the candidate's.
+/// The best of `logs`, which are in assignment order. Another replica replaces the best candidate only if every
+/// candidate may have lost records and that replica's log contains the candidate's.
 fn choose(
     state: &PartitionState,
     logs: &[(NodeId, LogReport)],

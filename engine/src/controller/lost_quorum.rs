@@ -1,8 +1,9 @@
-//! Metadata for a broker that has outlived its quorum: to recover the cluster, or only to read its own replicas.
+//! Metadata for a broker whose quorum is permanently lost, either to recover the cluster or to serve reads only.
 //!
-//! The lost quorum may have committed changes that the survivor never saw, and its voters may return. Recovery therefore skips far
-//! ahead in every counter. The ordinary rules then fence the old history: its Raft messages have stale terms, its partition leaders
-//! have stale epochs, and each broker that still holds it is so far behind that it installs the survivor's snapshot.
+//! The lost quorum may have committed changes that the survivor never saw, and its voters may return. Recovery
+//! therefore skips far ahead in every counter. The ordinary rules then fence the old history: its Raft messages have
+//! stale terms, its partition leaders have stale epochs, and each broker that still holds it is so far behind that it
+//! installs the survivor's snapshot.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,8 @@ const EPOCH_GAP: u64 = 100_000;
 /// Skipped log indexes and producer ids.
 const ID_GAP: u64 = 1_000_000_000;
 
-/// Whether a quorum recovery lies between two metadata indexes. The survivor may have lagged, so half of the gap suffices.
+/// Whether a quorum recovery lies between two metadata indexes. The survivor may have lagged, so half of the gap
+/// suffices.
 #[must_use]
 pub fn is_quorum_recovery(from: u64, to: u64) -> bool {
     to.saturating_sub(from) > ID_GAP / 2
@@ -32,7 +34,7 @@ pub enum RecoveryRefused {
     /// A mistake in the list of lost brokers.
     #[error("--lost names broker {}, which is not one of the other brokers of this cluster", .0.0)]
     NotAnotherBroker(NodeId),
-    /// An observer does not store the founding voters.
+    /// An observer does not store the bootstrap voters.
     #[error("this data directory lists no other voters: name the lost brokers with --lost")]
     NoOtherVoters,
     /// The gap does not fit into 32 bits.
@@ -47,7 +49,7 @@ pub enum RecoveryRefused {
 pub struct QuorumRecovery {
     /// The broker that becomes the only voter. Other brokers get votes as they register.
     pub survivor: NodeId,
-    /// Its last metadata entry. Later changes are lost.
+    /// The survivor's last metadata entry. Later changes are lost.
     pub last: Position,
     /// The brokers whose data is given up.
     pub lost: BTreeSet<NodeId>,

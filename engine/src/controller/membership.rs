@@ -1,20 +1,20 @@
-//! Brokers come and go: a life of a broker begins, and is fenced where it is out of reach or stops.
+//! Broker registration and fencing, and the leader and ISR changes that follow from them.
 //!
-//! | when | what happens to a partition |
-//! |---|---|
-//! | a broker is fenced | one of the in-sync replicas that are there leads, and it is in sync no more; where none is there it stays in sync, for it has all that was acknowledged, and nobody leads |
-//! | a broker restarts | it leaves the ISR if another member is available; otherwise it stays, and the partition becomes leaderless |
-//! | a broker restarts and may have lost records | it also moves from the ISR or ELR to the last known ELR |
-//! | a broker comes back with another data directory | it is in sync with nothing: what only it had is lost, and such a partition has no leader before an unclean election. One that has no other replica begins anew, empty |
-//! | a broker registers | it leads the partitions of which it is the only replica |
-//! | the disk of a broker is slow | another in-sync replica leads, where one is well |
-//! | a preferred leader, the first of the replicas, is in sync again and has been there for a while | it leads, a few partitions at a time |
+//! - When a broker is fenced, it leaves the ISR and a reachable ISR member takes over as leader. If there is none, the
+//!   broker stays in the ISR, because it has every acknowledged record, and the partitions it led become leaderless.
+//! - When a broker restarts, it leaves the ISR if another member is available. Otherwise it stays, and the partition
+//!   becomes leaderless. If it may have lost records, it also moves from the ISR or ELR to the last known ELR.
+//! - When a broker returns with a new data directory, it leaves every ISR and ELR. A partition for which it had the
+//!   only complete log needs an unclean election. A partition with no other replica restarts empty.
+//! - When a broker registers, it leads the partitions of which it is the only replica.
+//! - When a broker's disk is slow, leadership moves to a healthy ISR member, if there is one.
+//! - When a preferred leader is back in the ISR and has been stable for a while, it regains leadership gradually.
 //!
-//! While a partition has a leader, no ISR member has restarted since its log was last checked, so any of them can take over at
-//! once. A leaderless partition gives no such guarantee, and gets its leader from `longest_log` or `unclean`.
+//! While a partition has a leader, no ISR member has restarted since its log was last checked, so any of them can take
+//! over at once. A leaderless partition gives no such guarantee, and gets its leader from `longest_log` or `unclean`.
 //!
-//! Each change of a leader is a new leader epoch: none outlives a process. Any first part of the records is as valid as all,
-//! and where there are many, the caller asks again until there are none.
+//! Every leader change bumps the leader epoch, so no epoch spans a restart of its leader. Any prefix of the returned
+//! records is valid on its own. Large changes come in batches: commit each batch and call again until none is left.
 
 use uuid::Uuid;
 
@@ -23,47 +23,47 @@ use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, Image, MetadataRecord, PartitionState};
 
-/// Partitions that one change moves: about 100 bytes each, and an append of the metadata log holds 4 MiB.
+/// The maximum number of partition changes per batch. Each takes about 100 bytes, and a metadata append holds 4 MiB.
 pub(super) const PARTITIONS_AT_ONCE: usize = 20_000;
 
-/// A broker in one life of its process.
+/// The registration of one incarnation of a broker, that is, one run of its process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Life {
-    /// Its cluster, should it be the first to say so.
+    /// The cluster ID to record if the metadata has none yet.
     pub cluster: Uuid,
-    /// Its id.
+    /// The broker ID.
     pub node: NodeId,
-    /// Where clients find it.
+    /// The broker's rack and client endpoints.
     pub broker: Broker,
-    /// The life.
+    /// The session that identifies this incarnation and its data directory.
     pub session: BrokerSession,
-    /// Where it takes connections of others.
+    /// The address for inter-broker connections.
     pub address: Address,
-    /// Its last life did not stop cleanly: records of topics that do not flush each may be gone. Whoever asks for
-    /// [`register_records`] knows which those are.
+    /// Whether the previous incarnation shut down uncleanly, so that relaxed topics may have lost unflushed records.
+    /// The caller of [`register_records`] determines which partitions are affected.
     pub unclean: bool,
 }
 
-/// The next changes until this life has begun; none once it has. `may_lack` says of which partitions this broker may have lost
-/// something since its last life, on the same disk.
+/// The next batch of records needed to register a broker incarnation, or none once it is registered. `may_lack` returns
+/// whether the broker may have lost records of a partition even though it kept its data directory.
 #[must_use]
 pub fn register_records(
     image: &Image,
-    life: &Life,
+    registration: &Life,
     may_lack: impl Fn(PartitionKey) -> bool,
-    is_there: impl Fn(NodeId) -> bool,
+    is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    let Life { cluster, node, broker, session, address, .. } = life;
+    let Life { cluster, node, broker, session, address, .. } = registration;
     let is_known = image.broker(*node) == Some(broker) && image.address(*node) == Some(address);
     match image.session(*node) {
-        Some(now) if now == session && is_known => return Vec::new(),
+        Some(current) if current == session && is_known => return Vec::new(),
         Some(before) if before.incarnation != session.incarnation => {
-            let is_exchanged = before.directory != session.directory && !planted(Bug::IgnoreReplacedDisk);
-            let ended = end_life(image, *node, before, |key| is_exchanged || may_lack(key), is_there);
+            let is_disk_replaced = before.directory != session.directory && !planted(Bug::IgnoreReplacedDisk);
+            let ended = end_life(image, *node, before, |key| is_disk_replaced || may_lack(key), is_reachable);
             if !ended.is_empty() {
                 return ended;
             }
-            if is_exchanged {
+            if is_disk_replaced {
                 return forget_disk(image, *node, session);
             }
         }
@@ -89,23 +89,23 @@ pub fn register_records(
     records
 }
 
-/// The next changes until the last life of a broker that is here again has ended, and it is in sync with nothing that it may have
-/// lost something of, as `may_lack` says.
+/// The next batch of records that fence a restarted broker's previous incarnation. Its replicas for which `may_lack`
+/// returns true are also demoted from the ISR or ELR.
 fn end_life(
     image: &Image,
     node: NodeId,
     session: &BrokerSession,
     may_lack: impl Fn(PartitionKey) -> bool,
-    is_there: impl Fn(NodeId) -> bool,
+    is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
     let moved = partitions(image).filter(|(_, old)| old.is_eligible(node)).filter_map(|(key, old)| {
-        let mut state = step_aside(image, old, node, &is_there);
+        let mut state = step_aside(image, old, node, &is_reachable);
         if may_lack(key) {
             demote(image, &mut state, node);
         }
         if_changed(key, old, state)
     });
-    // Who was fenced meanwhile may be in sync still, where nobody else was there to lead.
+    // A broker that is already fenced can still be in an ISR, if no other member was available to lead.
     if session.is_fenced { moved.take(PARTITIONS_AT_ONCE).collect() } else { fenced(moved, node, session) }
 }
 
@@ -114,12 +114,12 @@ fn step_aside(
     image: &Image,
     old: &PartitionState,
     node: NodeId,
-    is_there: impl Fn(NodeId) -> bool,
+    is_reachable: impl Fn(NodeId) -> bool,
 ) -> PartitionState {
     if !old.isr.contains(&node) {
         return next_state(old, old.isr.clone(), old.leader);
     }
-    let Some(next) = successor(image, old, node, is_there) else {
+    let Some(next) = successor(image, old, node, is_reachable) else {
         // Leaving the ISR would make the partition depend on brokers that may never return.
         return next_state(old, old.isr.clone(), None);
     };
@@ -132,11 +132,11 @@ fn successor(
     image: &Image,
     old: &PartitionState,
     node: NodeId,
-    is_there: impl Fn(NodeId) -> bool,
+    is_reachable: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let is_in_sync = |other: &NodeId| old.isr.contains(other) || planted(Bug::LeadOutOfSync);
     let may_lead =
-        |other: &NodeId| *other != node && is_in_sync(other) && image.is_live(*other) && is_there(*other);
+        |other: &NodeId| *other != node && is_in_sync(other) && image.is_live(*other) && is_reachable(*other);
     old.leader.and_then(|_| old.replicas.iter().copied().find(may_lead))
 }
 
@@ -146,8 +146,8 @@ fn if_changed(key: PartitionKey, old: &PartitionState, state: PartitionState) ->
     (!is_same).then_some(MetadataRecord::PartitionChanged { key, state })
 }
 
-/// The next changes until a broker counts as a new one: it has another data directory than before, and nothing of what that had. A
-/// partition that nobody else has a replica of begins anew with it.
+/// The next batch of records that remove a broker with a new data directory from every ISR and ELR. Partitions with no
+/// other replica are skipped, and restart empty on that broker.
 fn forget_disk(image: &Image, node: NodeId, session: &BrokerSession) -> Vec<MetadataRecord> {
     let shared = partitions(image).filter(|(_, old)| old.replicas.len() > 1 && old.replicas.contains(&node));
     let moved = shared.filter_map(|(key, old)| {
@@ -158,20 +158,20 @@ fn forget_disk(image: &Image, node: NodeId, session: &BrokerSession) -> Vec<Meta
     fenced(moved, node, session)
 }
 
-/// The next changes until this life of a broker is fenced; none once it is, or another has begun. `is_there` says whether another
-/// broker can be reached now.
+/// The next batch of records needed to fence a broker incarnation. Returns none if it is already fenced or a different
+/// incarnation has registered.
 #[must_use]
 pub fn fence_records(
     image: &Image,
     node: NodeId,
     incarnation: Uuid,
-    is_there: impl Fn(NodeId) -> bool,
+    is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
     let Some(session) = image.session(node).filter(|s| s.incarnation == incarnation && !s.is_fenced) else {
         return Vec::new();
     };
     let moved = partitions(image).filter_map(|(key, old)| {
-        let next = successor(image, old, node, &is_there);
+        let next = successor(image, old, node, &is_reachable);
         let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
         let leader = if old.leader == Some(node) { next } else { old.leader };
@@ -180,33 +180,33 @@ pub fn fence_records(
     fenced(moved, node, session)
 }
 
-/// Whether changes of [`fence_records`] are the last of them, once they are made. Whoever asks for more fences a broker again that is
-/// there again, and has registered the same life meanwhile.
+/// Whether `records` is the last batch from [`fence_records`]. The caller must stop after it. Another call would fence
+/// the broker again if it has reconnected and registered the same incarnation in the meantime.
 #[must_use]
 pub fn ends_life(records: &[MetadataRecord]) -> bool {
     matches!(records.last(), None | Some(MetadataRecord::BrokerSession { .. }))
 }
 
-/// The changes by which others lead what `leader` cannot write, of these partitions: an in-sync replica that is there, and the broker
-/// is in sync no more. Where there is none, nothing changes.
+/// The records that hand partitions that `leader` cannot write to a reachable ISR member, and remove `leader` from
+/// their ISRs. Partitions without such a member are unchanged.
 #[must_use]
 pub fn give_up_records(
     image: &Image,
     leader: NodeId,
     unwritable: &[PartitionKey],
-    is_there: impl Fn(NodeId) -> bool,
+    is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    let given = unwritable.iter().filter_map(|&key| {
+    let changes = unwritable.iter().filter_map(|&key| {
         let old = image.partition(key).filter(|old| old.leader == Some(leader))?;
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&node| node != leader).collect();
-        let may_lead = |node: &NodeId| isr.contains(node) && image.is_live(*node) && is_there(*node);
+        let may_lead = |node: &NodeId| isr.contains(node) && image.is_live(*node) && is_reachable(*node);
         let next = old.replicas.iter().copied().find(may_lead)?;
         Some(changed(key, old, isr, Some(next)))
     });
-    given.take(PARTITIONS_AT_ONCE).collect()
+    changes.take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// The first of these changes, and behind the last of them that the broker's life has ended.
+/// Takes one batch from `moved`. If it is the last batch, appends the record that fences the broker.
 fn fenced(
     moved: impl Iterator<Item = MetadataRecord>,
     node: NodeId,
@@ -220,32 +220,32 @@ fn fenced(
     records
 }
 
-/// The next changes that give what `node` leads to others that are in sync and `may_lead`: its disk is slow.
+/// The next batch of records that move leadership from `node`, whose disk is slow, to ISR members that `may_lead`.
 #[must_use]
 pub fn relieve_records(
     image: &Image,
     node: NodeId,
     may_lead: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    // It is asked ten times a second for as long as the disk is slow.
+    // Stop scanning early, because this runs ten times per second for as long as the disk is slow.
     let led = partitions(image).filter(|(_, old)| old.leader == Some(node)).take(image.led_by(node));
     let moved = led.filter_map(|(key, old)| {
-        let may = |other: &NodeId| *other != node && image.is_live(*other) && may_lead(*other);
-        let next = old.replicas.iter().copied().filter(|other| old.isr.contains(other)).find(may)?;
+        let is_candidate = |other: &NodeId| *other != node && image.is_live(*other) && may_lead(*other);
+        let next = old.replicas.iter().copied().filter(|other| old.isr.contains(other)).find(is_candidate)?;
         Some(changed(key, old, old.isr.clone(), Some(next)))
     });
     moved.take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// The next changes that give partitions back to their preferred leaders, of those brokers that are `steady`; few at a time, for each
-/// change holds up producers for a moment.
+/// The next batch of records that return leadership to preferred leaders for which `is_stable` returns true. Batches
+/// are small, because each leader change briefly stalls producers.
 #[must_use]
-pub fn prefer_records(image: &Image, steady: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
+pub fn prefer_records(image: &Image, is_stable: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
     const PARTITIONS_AT_ONCE: usize = 100;
     let preferred = image.unsettled_topics().flat_map(|topic| topic.keyed()).filter_map(|(key, old)| {
         let first = old.replicas.first().copied()?;
         let may_lead =
-            old.leader? != first && old.isr.contains(&first) && image.is_live(first) && steady(first);
+            old.leader? != first && old.isr.contains(&first) && image.is_live(first) && is_stable(first);
         may_lead.then(|| changed(key, old, old.isr.clone(), Some(first)))
     });
     preferred.take(PARTITIONS_AT_ONCE).collect()
@@ -255,7 +255,7 @@ fn partitions(image: &Image) -> impl Iterator<Item = (PartitionKey, &PartitionSt
     image.topics().flat_map(|topic| topic.keyed())
 }
 
-/// A partition with other in-sync replicas, and perhaps another leader.
+/// The record that sets a partition's ISR and leader.
 pub(super) fn changed(
     key: PartitionKey,
     old: &PartitionState,
@@ -265,7 +265,8 @@ pub(super) fn changed(
     MetadataRecord::PartitionChanged { key, state: next_state(old, isr, leader) }
 }
 
-/// Its state then. Replicas that leave the ISR enter the ELR, subject to [`prune_elr`](super::prune_elr).
+/// The partition state with the given ISR and leader, and with updated epochs. Replicas that leave the ISR enter the
+/// ELR, subject to [`prune_elr`](super::prune_elr).
 pub(super) fn next_state(old: &PartitionState, isr: Vec<NodeId>, leader: Option<NodeId>) -> PartitionState {
     let is_new = leader != old.leader && !planted(Bug::ShareLeaderEpoch);
     let leader_epoch = LeaderEpoch(old.leader_epoch.0 + i32::from(is_new));

@@ -1,12 +1,24 @@
-//! What the cluster shall become: topics, placement, settings, producer ids. Pure decisions.
+//! Controller logic without I/O: topics, replica placement, elections, configuration and producer IDs.
 //!
-//! Each function looks at an image and a request and gives a [`Decision`]: the records that make it
-//! so, and a reply for each item of the request. It writes nothing: the caller appends the records,
-//! and only then sends the replies. Decisions are made one after another, each on the image that
-//! holds the one before.
+//! Each function takes a metadata image and a request and returns the metadata records that carry it out. For client
+//! requests it returns a [`Decision`], which adds a response for each item. The caller commits the records before it
+//! sends the responses. Decisions are serialized, so each sees an image that includes the previous one.
 //!
-//! Invariants: the records of a decision fit the image that it was made on, in their order; an item
-//! that is refused leaves no record; names and settings in records are checked and short.
+//! | Files | Responsibility |
+//! |---|---|
+//! | `create`, `create_partitions`, `delete`, `names`, `configs` | topics and dynamic configuration |
+//! | `replica_placer`, `placement`, `move_to_core` | assignment of partitions to brokers and cores |
+//! | `reassign`, `balance` | partition reassignments and rebalance plans |
+//! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
+//! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
+//! | `elect`, `longest_log`, `unclean` | partition leader elections |
+//! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
+//! | `voters`, `lost_quorum`, `version` | the voter set, quorum recovery and the metadata version |
+//!
+//! Invariants:
+//! - A decision's records apply cleanly, in order, to the image that it was based on.
+//! - A rejected item produces no records.
+//! - Names and settings in records are validated and limited in length.
 
 pub mod balance;
 mod configs;
@@ -65,30 +77,29 @@ use crate::base::{NodeId, ProducerId};
 use crate::config::{BrokerSettings, ConfigError};
 use crate::metadata::{ConfigResource, Image, MetadataRecord};
 
-/// The most partitions of one topic.
+/// The maximum number of partitions in a topic.
 pub const PARTITIONS_PER_TOPIC_MAX: usize = 10_000;
 
-/// The most partitions that one request creates: its records must fit one append of the metadata
-/// log.
+/// The maximum number of partitions that one request creates or changes. Its records must fit in one metadata append.
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 20_000;
 
-/// The most partitions that one core owns: each takes memory, descriptors and disk even when idle.
+/// The maximum number of partitions per core. Even an idle partition uses memory, file descriptors and disk space.
 pub const PARTITIONS_PER_CORE_MAX: usize = 20_000;
 
-/// The setting that keeps new replicas off a broker. It has one directory: whichever is named, it is that.
+/// The setting that keeps new replicas off a broker. A broker has one log directory, so any non-empty value cordons it.
 const CORDONED: &str = "cordoned.log.dirs";
 
-/// Producer ids that a node is given at a time.
+/// The number of producer IDs allocated to a broker at a time.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// What decisions are based on.
+/// The metadata and local settings on which a controller decision is based.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// The cluster.
+    /// The current cluster metadata.
     pub image: &'a Image,
-    /// This broker's settings, altered ones included.
+    /// This broker's settings, including dynamic overrides.
     pub settings: &'a BrokerSettings,
-    /// Cores of this broker, at least 1.
+    /// The number of cores of this broker, at least 1.
     pub cores: u16,
 }
 
@@ -97,7 +108,7 @@ impl Context<'_> {
         self.settings.node_id
     }
 
-    /// Brokers that can have partitions, by id. This one too, unless it is fenced: it would lead none of them.
+    /// The unfenced brokers, sorted by ID. This broker is also included if it has no session, as when it is standalone.
     fn live_brokers(&self) -> Vec<NodeId> {
         let mut live: Vec<NodeId> =
             self.image.brokers().map(|(node, _)| node).filter(|&node| self.image.is_live(node)).collect();
@@ -109,20 +120,20 @@ impl Context<'_> {
         live
     }
 
-    /// Replicas that a new partition may have.
+    /// The highest possible replication factor for a new partition: the number of live, uncordoned brokers.
     fn replicas_max(&self) -> usize {
         self.live_brokers().into_iter().filter(|node| !is_cordoned(self.image, *node)).count()
     }
 
-    /// How many replicas an internal topic gets: as many as were asked for and can be. So Kafka's
-    /// default of three works on one node.
+    /// The replication factor for an internal topic: `wanted`, capped at the number of available brokers. The cap lets
+    /// Kafka's default of three work on a single broker.
     #[must_use]
     pub fn internal_replication(&self, wanted: i16) -> i16 {
         wanted.min(self.replicas_max().max(1) as i16)
     }
 }
 
-/// Whether a broker gets no new replicas unless somebody names it for them (KIP-1066).
+/// Whether a broker is excluded from automatic replica placement (KIP-1066). Manual assignments may still use it.
 #[must_use]
 pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
     let set = |resource| image.configs(resource)?.get(CORDONED);
@@ -130,18 +141,18 @@ pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
     value.is_some_and(|directories| !directories.is_empty())
 }
 
-/// Records to append, then a reply for each item, in the request's order.
+/// The controller's result for a request: metadata records to commit, and a response for each item.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Decision<T> {
-    /// The changes; empty if nothing changes.
+    /// The records to commit. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// What to tell the client, once the changes are durable.
+    /// The responses in request order, to be sent once the records are durable.
     pub replies: Vec<Result<T, Refused>>,
 }
 
-/// Why an item is refused: one for each of Kafka's error codes.
+/// The reason the controller rejected a request item. Each variant corresponds to a Kafka error code.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[expect(missing_docs, reason = "Kafka's own names")]
+#[expect(missing_docs, reason = "the variants are named after Kafka's error codes")]
 pub enum Why {
     UnknownTopicOrPartition,
     UnknownTopicId,
@@ -161,13 +172,13 @@ pub enum Why {
     UnknownBroker,
 }
 
-/// A refused item.
+/// The error for a request item that the controller rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Refused {
-    /// The kind of refusal.
+    /// Determines the Kafka error code.
     pub why: Why,
-    /// A sentence for the client's user.
+    /// The error message returned to the client.
     pub message: String,
 }
 
@@ -183,17 +194,17 @@ impl From<ConfigError> for Refused {
     }
 }
 
-/// A block of producer ids for one node: `first..next`.
+/// The block of producer IDs `first..next`, allocated to one broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerIds {
-    /// The first.
+    /// The first ID in the block.
     pub first: ProducerId,
-    /// The one after the last.
+    /// The exclusive end of the block.
     pub next: ProducerId,
 }
 
-/// Gives a node its next block of producer ids, to use once the record is durable. `None` when
-/// there are no more, after 2^63.
+/// Allocates the next block of producer IDs to a broker, which may use them once the record is durable. Returns `None`
+/// when all 2^63 IDs are exhausted.
 #[must_use]
 pub fn allocate_producer_ids(image: &Image, node: NodeId) -> Option<(MetadataRecord, ProducerIds)> {
     let first = image.next_producer_id();

@@ -1,31 +1,34 @@
-//! A partition goes to another core of its broker.
+//! Moving a partition to another core of the same broker.
 
 use super::placement::Placement;
 use super::{Context, PARTITIONS_PER_CORE_MAX, Refused, Why};
 use crate::base::{CoreId, PartitionKey};
 use crate::metadata::{MetadataRecord, PartitionState};
 
-/// The record that gives a partition to another core of this broker. `None` if that one has it.
+/// The record that assigns a partition to `core` on this broker, or `None` if that core already owns it.
 ///
 /// # Errors
-/// There is no such partition or core, the core has enough, or other brokers have replicas.
+/// The partition or core does not exist, the core is full, or the partition has replicas on other brokers.
 pub fn move_to_core(
     cx: Context<'_>,
     key: PartitionKey,
     core: CoreId,
 ) -> Result<Option<MetadataRecord>, Refused> {
     let Some(old) = cx.image.partition(key) else {
-        return Err(Refused::new(Why::UnknownTopicOrPartition, format!("no partition {key}")));
+        return Err(Refused::new(Why::UnknownTopicOrPartition, format!("partition {key} does not exist")));
     };
     if old.replicas != [cx.node()] {
-        let message = format!("partition {key} has replicas on other brokers");
+        let message = format!("cannot move partition {key} between cores: it has replicas on other brokers");
         return Err(Refused::new(Why::InvalidReplicaAssignment, message));
     }
     if old.core == core {
         return Ok(None);
     }
     if !Placement::of(cx.image, cx.cores).has_room(core) {
-        let message = format!("no core {}, or it has {PARTITIONS_PER_CORE_MAX} partitions", core.0);
+        let message = format!(
+            "core {} does not exist or is at its limit of {PARTITIONS_PER_CORE_MAX} partitions",
+            core.0
+        );
         return Err(Refused::new(Why::PolicyViolation, message));
     }
     let partition_epoch = old.partition_epoch.saturating_add(1);

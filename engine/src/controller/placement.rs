@@ -1,18 +1,18 @@
-//! Which core owns which partition: stable once chosen, spread by number.
+//! Assigns partitions to cores, balanced by partition count. A partition normally stays on its core.
 
 use super::PARTITIONS_PER_CORE_MAX;
 use crate::base::CoreId;
 use crate::metadata::Image;
 
-/// Partitions of each core.
+/// The number of partitions on each core.
 pub(super) struct Placement {
     counts: Vec<usize>,
 }
 
 impl Placement {
-    /// What the cores own now. Partitions of cores that no longer exist count nowhere.
+    /// Counts the partitions in `image`, ignoring those on cores that no longer exist.
     pub(super) fn of(image: &Image, cores: u16) -> Placement {
-        assert!(cores > 0, "a broker without cores");
+        assert!(cores > 0, "a broker must have at least one core");
         let mut counts = vec![0; cores.into()];
         for partition in image.topics().flat_map(|t| &t.partitions) {
             if let Some(count) = counts.get_mut(usize::from(partition.core.0)) {
@@ -22,34 +22,34 @@ impl Placement {
         Placement { counts }
     }
 
-    /// Gives the core with the fewest partitions one more.
+    /// Adds a partition to the core that has the fewest, and returns that core.
     pub(super) fn place(&mut self) -> CoreId {
         let core = (0..self.counts.len()).min_by_key(|&c| self.counts[c]).expect("at least one core");
         self.counts[core] += 1;
         CoreId(core as u16)
     }
 
-    /// Takes one from a core.
+    /// Removes one partition from the count of `core`.
     pub(super) fn take(&mut self, core: CoreId) {
         self.counts[usize::from(core.0)] -= 1;
     }
 
-    /// Partitions of a core.
+    /// The number of partitions on `core`.
     pub(super) fn count(&self, core: CoreId) -> usize {
         self.counts[usize::from(core.0)]
     }
 
-    /// Whether a core may get one more.
+    /// Whether `core` exists and is below its partition limit.
     pub(super) fn has_room(&self, core: CoreId) -> bool {
         self.counts.get(usize::from(core.0)).is_some_and(|count| *count < PARTITIONS_PER_CORE_MAX)
     }
 
-    /// Partitions of all cores.
+    /// The number of partitions across all cores.
     pub(super) fn total(&self) -> usize {
         self.counts.iter().sum()
     }
 
-    /// Whether a core has nothing while another has several: cores were added.
+    /// Whether one core has no partitions while another has several, as happens after cores are added.
     pub(super) fn is_lopsided(&self) -> bool {
         self.counts.contains(&0) && self.counts.iter().any(|&n| n > 1)
     }

@@ -1,7 +1,8 @@
 //! Takes a partition offline if recovery has quarantined its only complete copy.
 //!
-//! As the leader, that replica would serve a short log. As the follower of an out-of-sync replica, it would delete segments whose
-//! records exist nowhere else. With no candidate left, neither happens until an unclean election accepts the loss.
+//! As the leader, that replica would serve a short log. As the follower of an out-of-sync replica, it would delete
+//! segments whose records exist nowhere else. With no candidate left, neither happens until an unclean election accepts
+//! the loss.
 
 use super::eligible::exclude;
 use super::membership::{PARTITIONS_AT_ONCE, next_state};

@@ -1,14 +1,16 @@
-//! Replicas of a partition move to other brokers, become more or fewer, while clients work (KIP-455).
+//! Online partition reassignment, including changes of the replication factor (KIP-455).
 //!
-//! | a partition of brokers 1 and 2 shall be on 2 and 3 | replicas | in sync | leader |
+//! For example, to move a partition from brokers 1 and 2 to brokers 2 and 3:
+//!
+//! | Event | Replicas | ISR | Leader |
 //! |---|---|---|---|
-//! | it begins | 2, 3, 1 | 2, 1 | 1 |
-//! | 3 has caught up, as its leader says | 2, 3, 1 | 2, 3, 1 | 1 |
-//! | one record ends it | 2, 3 | 2, 3 | 2 |
-//! | or it is taken back before | 1, 2 | 1, 2 | 1 |
+//! | the reassignment starts | 2, 3, 1 | 2, 1 | 1 |
+//! | the leader adds broker 3 to the ISR | 2, 3, 1 | 2, 3, 1 | 1 |
+//! | one record completes the reassignment | 2, 3 | 2, 3 | 2 |
+//! | or it is cancelled before that | 1, 2 | 1, 2 | 1 |
 //!
-//! It ends once all new replicas are in sync, with every broker of the new list that is there, and with `min.insync.replicas` of
-//! them at least. Until then the old replicas keep what they have.
+//! A reassignment completes once the ISR contains every added replica, every live target replica, and at least
+//! `min.insync.replicas` target replicas (or all, if there are fewer). Until then, the old replicas keep their data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,46 +22,47 @@ use crate::base::{Bug, CoreId, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::config::topic;
 use crate::metadata::{Image, MetadataRecord, PartitionState, Reassignment, Topic};
 
-/// A partition that shall have other replicas.
+/// One partition of an AlterPartitionReassignments request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reassign {
-    /// Its topic's name, shared: one request may name a long one many times.
+    /// The topic name. It is shared because a request may repeat a long name for many partitions.
     pub topic: Arc<str>,
-    /// Its index.
+    /// The partition index.
     pub index: i32,
-    /// The brokers that shall have it, the preferred leader first; `None` to take back what is under way.
+    /// The target replicas, preferred leader first, or `None` to cancel the reassignment in progress.
     pub replicas: Option<Vec<NodeId>>,
 }
 
-/// Decides on other replicas, each partition by itself. `may_resize` says whether one may get more or fewer than it has.
+/// Starts or cancels reassignments. Each partition succeeds or fails independently. `may_resize` allows the replication
+/// factor to change.
 #[must_use]
 pub fn reassign(cx: Context<'_>, requests: &[Reassign], may_resize: bool) -> Decision<()> {
-    let mut asked: BTreeMap<PartitionKey, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<PartitionKey, usize> = BTreeMap::new();
     for (_, key, _) in requests.iter().filter_map(|request| find(cx.image, request).ok()) {
-        *asked.entry(key).or_default() += 1;
+        *occurrences.entry(key).or_default() += 1;
     }
-    let mut held = None;
+    let mut replica_counts = None;
     let mut records = Vec::new();
     let replies = requests.iter().map(|request| {
         let (topic, key, old) = find(cx.image, request)?;
-        if asked[&key] > 1 {
-            return Err(Refused::new(Why::InvalidRequest, "the partition is named twice in this request"));
+        if occurrences[&key] > 1 {
+            return Err(Refused::new(Why::InvalidRequest, "duplicate partition in the request"));
         }
         let new = match &request.replicas {
             None => take_back(cx.image, old)?,
             Some(wanted) => {
                 check(cx.image, old, wanted, may_resize)?;
-                let held = held.get_or_insert_with(|| Held::of(cx.image));
-                begin(cx.image, old, wanted, held)?
+                let replica_counts = replica_counts.get_or_insert_with(|| Held::of(cx.image));
+                begin(cx.image, old, wanted, replica_counts)?
             }
         };
         let Some(new) = new else { return Ok(()) };
         if records.len() >= PARTITIONS_PER_REQUEST_MAX {
-            let message = format!("more than {PARTITIONS_PER_REQUEST_MAX} partitions in one request");
+            let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
             return Err(Refused::new(Why::PolicyViolation, message));
         }
-        // Where nothing has to be copied it is done at once.
-        let new = ended(cx.image, &new, in_sync_min(cx, topic)).unwrap_or(new);
+        // A reassignment that needs no data to be copied completes immediately.
+        let new = ended(cx.image, &new, min_isr(cx, topic)).unwrap_or(new);
         let state = PartitionState { partition_epoch: old.partition_epoch + 1, ..new };
         records.push(MetadataRecord::PartitionChanged { key, state });
         Ok(())
@@ -68,7 +71,7 @@ pub fn reassign(cx: Context<'_>, requests: &[Reassign], may_resize: bool) -> Dec
     Decision { records, replies }
 }
 
-/// The changes that end those moves whose new replicas are in sync.
+/// The records that complete the reassignments whose target replicas have caught up.
 #[must_use]
 pub fn finish_moves(cx: Context<'_>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
@@ -77,9 +80,9 @@ pub fn finish_moves(cx: Context<'_>) -> Vec<MetadataRecord> {
         if moving.peek().is_none() {
             continue;
         }
-        let in_sync_min = in_sync_min(cx, topic);
+        let min_isr = min_isr(cx, topic);
         records.extend(moving.filter_map(|(key, old)| {
-            let state = ended(cx.image, old, in_sync_min)?;
+            let state = ended(cx.image, old, min_isr)?;
             let state = PartitionState { partition_epoch: old.partition_epoch + 1, ..state };
             Some(MetadataRecord::PartitionChanged { key, state })
         }));
@@ -91,21 +94,22 @@ pub fn finish_moves(cx: Context<'_>) -> Vec<MetadataRecord> {
     records
 }
 
-/// The change that gives one partition of an internal topic the replicas that it lacks: `wanted`, or as many as there are brokers.
-/// None while another one of it is on its way.
+/// Starts a reassignment that raises one partition of an internal topic to `wanted` replicas, capped at the number of
+/// available brokers. Returns `None` if no partition needs it, or while another one of the topic is being reassigned.
 #[must_use]
 pub fn raise_replication(cx: Context<'_>, topic: &str, wanted: i16) -> Option<MetadataRecord> {
     let topic = cx.image.topic(topic)?;
-    let is_free = |node: &NodeId| cx.image.is_live(*node) && !is_cordoned(cx.image, *node);
-    let live: Vec<NodeId> = cx.image.brokers().map(|(node, _)| node).filter(is_free).collect();
+    let is_usable = |node: &NodeId| cx.image.is_live(*node) && !is_cordoned(cx.image, *node);
+    let live: Vec<NodeId> = cx.image.brokers().map(|(node, _)| node).filter(is_usable).collect();
     let factor = live.len().min(usize::try_from(wanted).unwrap_or(1));
-    let lacks = |state: &PartitionState| state.reassignment.is_none() && state.replicas.len() < factor;
-    // One that waits for a broker that is gone again holds up no other.
-    let goes_on = |state: &PartitionState| {
+    let needs_replicas =
+        |state: &PartitionState| state.reassignment.is_none() && state.replicas.len() < factor;
+    // A reassignment that is waiting for a fenced broker must not block the other partitions.
+    let is_progressing = |state: &PartitionState| {
         state.reassignment.is_some() && state.adding().iter().all(|node| cx.image.is_live(*node))
     };
-    let (key, old) = topic.keyed().find(|(_, state)| lacks(state))?;
-    if topic.partitions.iter().any(goes_on) {
+    let (key, old) = topic.keyed().find(|(_, state)| needs_replicas(state))?;
+    if topic.partitions.iter().any(is_progressing) {
         return None;
     }
     let partitions = || cx.image.topics().flat_map(|topic| &topic.partitions);
@@ -114,19 +118,19 @@ pub fn raise_replication(cx: Context<'_>, topic: &str, wanted: i16) -> Option<Me
     let mut replicas = old.replicas.clone();
     while replicas.len() < factor {
         let in_rack = |node: NodeId| replicas.iter().filter(|other| rack(**other) == rack(node)).count();
-        let held = |node| count(&|state| state.replicas.contains(&node));
+        let replica_counts = |node| count(&|state| state.replicas.contains(&node));
         let others = live.iter().copied().filter(|node| !replicas.contains(node));
-        replicas.push(others.min_by_key(|node| (in_rack(*node), held(*node)))?);
+        replicas.push(others.min_by_key(|node| (in_rack(*node), replica_counts(*node)))?);
     }
-    // Its coordinators shall not all stay with the broker that was there first.
+    // Spread the preferred leaders, so that the coordinators do not all stay on the cluster's first broker.
     replicas.sort_by_cached_key(|node| count(&|state| state.replicas.first() == Some(node)));
-    let mut held = Held::of(cx.image);
-    let state = begin(cx.image, old, &replicas, &mut held).ok()??;
+    let mut replica_counts = Held::of(cx.image);
+    let state = begin(cx.image, old, &replicas, &mut replica_counts).ok()??;
     let state = PartitionState { partition_epoch: old.partition_epoch + 1, ..state };
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
-fn in_sync_min(cx: Context<'_>, topic: &Topic) -> usize {
+fn min_isr(cx: Context<'_>, topic: &Topic) -> usize {
     topic::stored(&topic.configs, cx.settings).0.min_insync_replicas.into()
 }
 
@@ -136,9 +140,9 @@ fn find<'a>(
 ) -> Result<(&'a Topic, PartitionKey, &'a PartitionState), Refused> {
     let Reassign { topic: name, index, .. } = request;
     let unknown = |message| Refused::new(Why::UnknownTopicOrPartition, message);
-    let topic = image.topic(name).ok_or_else(|| unknown(format!("there is no topic {name:.249}")))?;
+    let topic = image.topic(name).ok_or_else(|| unknown(format!("topic {name:.249} does not exist")))?;
     let state = usize::try_from(*index).ok().and_then(|index| topic.partitions.get(index));
-    let state = state.ok_or_else(|| unknown(format!("there is no partition {index} of {name:.249}")))?;
+    let state = state.ok_or_else(|| unknown(format!("partition {name:.249}-{index} does not exist")))?;
     Ok((topic, PartitionKey { topic: topic.id, index: *index }, state))
 }
 
@@ -151,41 +155,44 @@ fn check(image: &Image, old: &PartitionState, wanted: &[NodeId], may_resize: boo
         if image.broker(*node).is_none() {
             return refuse(format!("there is no broker {}", node.0));
         }
-        // Each is a broker that exists, and once: the list is no longer than those are many.
+        // This quadratic scan is bounded by the cluster size, because all earlier items are distinct, known brokers.
         if wanted[..at].contains(node) {
-            return refuse(format!("broker {} is named twice", node.0));
+            return refuse(format!("duplicate broker {} in the replica list", node.0));
         }
     }
     let factor = old.replication_factor();
     if !may_resize && wanted.len() != factor {
-        let message = format!("{} replicas wanted, {factor} are there", wanted.len());
+        let message = format!(
+            "the request does not allow changing the replication factor from {factor} to {}",
+            wanted.len()
+        );
         return Err(Refused::new(Why::InvalidReplicationFactor, message));
     }
     Ok(())
 }
 
-/// Replicas of each core of each broker.
+/// The number of replicas on each core of each broker.
 struct Held(BTreeMap<(NodeId, CoreId), usize>);
 
 impl Held {
     fn of(image: &Image) -> Held {
-        let mut held = BTreeMap::new();
+        let mut replica_counts = BTreeMap::new();
         for (node, share) in image.shares() {
             let cores = image.session(node).map_or(1, |session| session.cores);
             for (core, count) in &share.replicas {
-                *held.entry((node, CoreId(core.0 % cores))).or_default() += count;
+                *replica_counts.entry((node, CoreId(core.0 % cores))).or_default() += count;
             }
         }
-        Held(held)
+        Held(replica_counts)
     }
 }
 
-/// The partition once its replicas are on their way; `None` if there is nothing to do.
+/// The partition state at the start of a reassignment to `wanted`, or `None` if nothing changes.
 fn begin(
     image: &Image,
     old: &PartitionState,
     wanted: &[NodeId],
-    held: &mut Held,
+    replica_counts: &mut Held,
 ) -> Result<Option<PartitionState>, Refused> {
     let from = old.reassignment.as_ref().map_or(&old.replicas, |r| &r.from);
     if old.reassignment.is_none() && wanted == from {
@@ -195,9 +202,9 @@ fn begin(
     let replicas: Vec<NodeId> = wanted.iter().chain(leaving).copied().collect();
     for node in replicas.iter().filter(|node| !old.replicas.contains(node)) {
         let core = image.core_on(*node, old);
-        let count = held.0.entry((*node, core)).or_default();
+        let count = replica_counts.0.entry((*node, core)).or_default();
         if *count >= PARTITIONS_PER_CORE_MAX {
-            let message = format!("core {} of broker {} has {count} partitions", core.0, node.0);
+            let message = format!("core {} of broker {} is full: it has {count} partitions", core.0, node.0);
             return Err(Refused::new(Why::PolicyViolation, message));
         }
         *count += 1;
@@ -209,12 +216,12 @@ fn begin(
 
 fn take_back(image: &Image, old: &PartitionState) -> Result<Option<PartitionState>, Refused> {
     let Some(Reassignment { from, .. }) = &old.reassignment else {
-        return Err(Refused::new(Why::NoReassignmentInProgress, "no move is under way"));
+        return Err(Refused::new(Why::NoReassignmentInProgress, "no reassignment is in progress"));
     };
     settled(image, old, from.clone(), None).map(Some)
 }
 
-/// The partition with these replicas: those of them that were in sync are, and one of these leads.
+/// The partition state with a new replica list. Removed replicas leave the ISR, and a removed leader is replaced.
 fn settled(
     image: &Image,
     old: &PartitionState,
@@ -226,21 +233,21 @@ fn settled(
         replicas.iter().copied().filter(|node| old.isr.contains(node) || is_trusted(node)).collect();
     let isr = if planted(Bug::KeepRemovedInSync) { old.isr.clone() } else { isr };
     if isr.is_empty() {
-        let message = "only replicas that would go now have all that was acknowledged";
+        let message = "the change would leave no replica in the ISR; wait for a remaining one to catch up";
         return Err(Refused::new(Why::InvalidReplicaAssignment, message));
     }
     // A leaderless partition needs an election that compares logs.
     let may_lead = |node: &NodeId| old.leader.is_some() && image.is_live(*node);
     let leader = old.leader.filter(|leader| isr.contains(leader) || planted(Bug::LeadRemoved));
     let leader = leader.or_else(|| isr.iter().copied().find(may_lead));
-    // Whoever is added may have been here before. A leader that knew it as in sync then, and still says so, has no say any more.
+    // An added broker may have been in the ISR before. A new leader epoch invalidates ISR changes from that time.
     let is_new = leader != old.leader || !replicas.iter().all(|node| old.replicas.contains(node));
     let leader_epoch = LeaderEpoch(old.leader_epoch.0 + i32::from(is_new));
     Ok(PartitionState { replicas, isr, leader, leader_epoch, reassignment, ..old.clone() })
 }
 
-/// The partition with the replicas that it shall have, if those may go that it shall not have.
-fn ended(image: &Image, old: &PartitionState, in_sync_min: usize) -> Option<PartitionState> {
+/// The partition state after its reassignment completes, or `None` if the old replicas cannot be removed yet.
+fn ended(image: &Image, old: &PartitionState, min_isr: usize) -> Option<PartitionState> {
     let Reassignment { from, to } = old.reassignment.as_ref()?;
     if planted(Bug::EndMoveTooSoon) {
         let old = PartitionState { isr: to.clone(), ..old.clone() };
@@ -249,9 +256,9 @@ fn ended(image: &Image, old: &PartitionState, in_sync_min: usize) -> Option<Part
     let is_in_sync = |node: &NodeId| old.isr.contains(node);
     let waits_for = |node: &&NodeId| !from.contains(node) || image.is_live(**node);
     let in_sync = to.iter().filter(|node| is_in_sync(node)).count();
-    if !to.iter().filter(waits_for).all(is_in_sync) || in_sync < in_sync_min.min(to.len()) {
+    if !to.iter().filter(waits_for).all(is_in_sync) || in_sync < min_isr.min(to.len()) {
         return None;
     }
-    // With nobody there to lead, the old replicas stay.
+    // Keep the old replicas if no target replica is available to lead.
     settled(image, old, to.clone(), None).ok().filter(|state| state.leader.is_some())
 }

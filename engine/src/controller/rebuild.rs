@@ -19,14 +19,15 @@ pub struct ReplicaRebuild {
 }
 
 impl ReplicaRebuild {
-    /// The leader epoch after the change. It rises even if the leader stays, so that the leader forgets the corrupt replica's log
-    /// end, and ISR changes in flight are rejected.
+    /// The leader epoch after the change. It rises even if the leader stays, so that the leader forgets the corrupt
+    /// replica's log end, and ISR changes in flight are rejected.
     #[must_use]
     pub fn next_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.0 + 1)
     }
 
-    /// The change after which the source leads and the corrupt replica cannot be elected. `None` if the rebuild must wait.
+    /// The change after which the source leads and the corrupt replica cannot be elected. `None` if the rebuild must
+    /// wait.
     #[must_use]
     pub fn record(&self, image: &Image, min_insync_replicas: usize) -> Option<MetadataRecord> {
         let old = image.partition(self.key).filter(|old| old.leader_epoch == self.epoch)?;

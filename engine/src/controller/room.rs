@@ -1,10 +1,10 @@
-//! Room for new partitions, and where they go: what creating topics and growing them share.
+//! Capacity checks and replica placement for new partitions, shared by CreateTopics and CreatePartitions.
 //!
-//! | what | goes where |
-//! |---|---|
-//! | the first replica, which leads | the live broker that leads the fewest partitions |
-//! | the others | the live brokers that hold the fewest, of racks that have none of it first |
-//! | the core, the same number on each broker, counted round where it has fewer | where those brokers hold the fewest |
+//! - The first replica goes to the live broker that is the preferred leader of the fewest partitions.
+//! - Each further replica goes to the rack with the fewest replicas of the partition, and there to the live broker with
+//!   the fewest replicas overall.
+//! - All replicas use the same core number, modulo each broker's core count. The number chosen is the one on which
+//!   those brokers have the fewest replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +15,14 @@ use super::{
 use crate::base::{CoreId, NodeId};
 use crate::metadata::PartitionState;
 
-/// What a live broker has to do.
+/// The load and placement constraints of a live broker.
 struct Load {
-    /// Partitions that it leads while everybody is there.
+    /// The number of partitions for which the broker is the preferred leader.
     leads: usize,
-    /// Replicas on each of its cores.
+    /// The number of replicas on each of the broker's cores.
     cores: Vec<usize>,
     rack: Option<String>,
-    /// It gets only what somebody gives it by name.
+    /// Whether the broker receives replicas only through manual assignment.
     is_cordoned: bool,
 }
 
@@ -32,7 +32,7 @@ impl Load {
     }
 }
 
-/// What one request may still add.
+/// Places the new partitions of one request and tracks the remaining capacity.
 pub(super) struct Room {
     live: BTreeMap<NodeId, Load>,
     replicas_max: usize,
@@ -60,84 +60,97 @@ impl Room {
         Room { live, replicas_max: cx.replicas_max(), added: 0 }
     }
 
-    /// Whether a topic that has `old` partitions may get `new` more, each with so many replicas. All of those brokers have
-    /// to be there: nobody adds replicas by itself later.
+    /// Checks that a topic with `old` partitions can get `new` more, with `replicas` replicas each. Enough brokers must
+    /// be live now, because missing replicas are not added automatically later.
     pub(super) fn check(&self, old: usize, new: usize, replicas: usize) -> Result<(), Refused> {
         if replicas > self.replicas_max {
-            let most = self.replicas_max;
+            let available = self.replicas_max;
             let message = format!(
-                "{replicas} replicas, and a partition may have {most} at most: so many brokers are there"
+                "replication factor {replicas} exceeds the number of available brokers ({available})"
             );
             return Err(Refused::new(Why::InvalidReplicationFactor, message));
         }
         let partitions = old + new;
         if partitions > PARTITIONS_PER_TOPIC_MAX {
-            let message = format!("{partitions} partitions; at most {PARTITIONS_PER_TOPIC_MAX} are allowed");
+            let message =
+                format!("{partitions} partitions exceed the limit of {PARTITIONS_PER_TOPIC_MAX} per topic");
             return Err(Refused::new(Why::InvalidPartitions, message));
         }
         if self.added + new > PARTITIONS_PER_REQUEST_MAX {
-            let message = format!("more than {PARTITIONS_PER_REQUEST_MAX} partitions in one request");
+            let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
             return Err(Refused::new(Why::PolicyViolation, message));
         }
         let cores: usize = self.live.values().map(|load| load.cores.len()).sum();
-        let room = cores * PARTITIONS_PER_CORE_MAX;
+        let capacity = cores * PARTITIONS_PER_CORE_MAX;
         let total = self.live.values().map(Load::replicas).sum::<usize>() + new * replicas;
-        if total > room {
-            let message = format!("{total} partitions in all; {cores} cores take {room}");
+        if total > capacity {
+            let message =
+                format!("{total} replicas would exceed the cluster's limit of {capacity} for {cores} cores");
             return Err(Refused::new(Why::PolicyViolation, message));
         }
         Ok(())
     }
 
-    /// Whether replicas placed by hand are what this cluster can have: as many as the topic's other partitions have, `like`.
-    pub(super) fn check_replicas(&self, index: usize, nodes: &[NodeId], like: usize) -> Result<(), Refused> {
-        if nodes.len() != like {
-            let message =
-                format!("partition {index} is assigned to {} brokers, and others to {like}", nodes.len());
+    /// Checks that a manual assignment lists distinct live brokers, and as many as the topic's replication `factor`.
+    pub(super) fn check_replicas(
+        &self,
+        index: usize,
+        nodes: &[NodeId],
+        factor: usize,
+    ) -> Result<(), Refused> {
+        if nodes.len() != factor {
+            let message = format!(
+                "partition {index} is assigned {} replica(s), but other partitions have {factor}",
+                nodes.len()
+            );
             return Err(Refused::new(Why::InvalidReplicaAssignment, message));
         }
-        let different: BTreeSet<&NodeId> = nodes.iter().collect();
+        let distinct: BTreeSet<&NodeId> = nodes.iter().collect();
         let are_live = nodes.iter().all(|node| self.live.contains_key(node));
-        if are_live && different.len() == nodes.len() && !nodes.is_empty() {
+        if are_live && distinct.len() == nodes.len() && !nodes.is_empty() {
             return Ok(());
         }
         let numbers = |nodes: &mut dyn Iterator<Item = &NodeId>| nodes.map(|n| n.0).collect::<Vec<i32>>();
-        let (asked, live) = (numbers(&mut nodes.iter()), numbers(&mut self.live.keys()));
+        let (assigned, live) = (numbers(&mut nodes.iter()), numbers(&mut self.live.keys()));
         let message = format!(
-            "partition {index} is assigned to {asked:?}; the brokers are {live:?}, and it may have {} replica(s) at most",
+            "invalid assignment {assigned:?} for partition {index}: choose 1 to {} distinct brokers \
+             from the live brokers {live:?}",
             self.live.len()
         );
         Err(Refused::new(Why::InvalidReplicaAssignment, message))
     }
 
-    /// A new partition with so many replicas, wherever there is most room.
+    /// Places a new partition with `replicas` replicas on the least loaded brokers.
     pub(super) fn place(&mut self, replicas: usize) -> PartitionState {
         let free = self.live.iter().filter(|(_, load)| !load.is_cordoned);
-        let mut left: Vec<(NodeId, &Load)> = free.map(|(node, load)| (*node, load)).collect();
+        let mut remaining: Vec<(NodeId, &Load)> = free.map(|(node, load)| (*node, load)).collect();
         let leads = |(_, load): &(NodeId, &Load)| (load.leads, load.replicas());
-        let first = (0..left.len()).min_by_key(|&at| leads(&left[at])).expect("replicas were checked");
-        let mut chosen = vec![left.remove(first)];
+        let first =
+            (0..remaining.len()).min_by_key(|&at| leads(&remaining[at])).expect("enough brokers are live");
+        let mut chosen = vec![remaining.remove(first)];
         while chosen.len() < replicas {
             let in_rack = |load: &Load| chosen.iter().filter(|(_, other)| other.rack == load.rack).count();
-            let worth = |(_, load): &(NodeId, &Load)| (in_rack(load), load.replicas());
-            let next = (0..left.len()).min_by_key(|&at| worth(&left[at])).expect("replicas were checked");
-            chosen.push(left.remove(next));
+            let rank = |(_, load): &(NodeId, &Load)| (in_rack(load), load.replicas());
+            let next =
+                (0..remaining.len()).min_by_key(|&at| rank(&remaining[at])).expect("enough brokers are live");
+            chosen.push(remaining.remove(next));
         }
         let nodes = chosen.into_iter().map(|(node, _)| node).collect();
         self.place_on(nodes)
     }
 
-    /// A new partition on these brokers, the first of which leads.
+    /// Places a new partition on the given brokers and chooses its core. The first broker becomes the leader.
     pub(super) fn place_on(&mut self, replicas: Vec<NodeId>) -> PartitionState {
-        let held = |core: usize| -> usize {
+        let replicas_on = |core: usize| -> usize {
             let on = replicas.iter().filter_map(|node| self.live.get(node));
             on.map(|load| load.cores[core % load.cores.len()]).sum()
         };
         let cores = replicas.iter().filter_map(|node| self.live.get(node)).map(|load| load.cores.len()).max();
-        let core = (0..cores.unwrap_or(1)).min_by_key(|&core| held(core)).expect("a broker has a core");
-        for (place, node) in replicas.iter().enumerate() {
+        let core =
+            (0..cores.unwrap_or(1)).min_by_key(|&core| replicas_on(core)).expect("a broker has a core");
+        for (slot, node) in replicas.iter().enumerate() {
             let Some(load) = self.live.get_mut(node) else { continue };
-            load.leads += usize::from(place == 0);
+            load.leads += usize::from(slot == 0);
             let cores = load.cores.len();
             load.cores[core % cores] += 1;
         }

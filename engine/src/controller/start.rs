@@ -1,4 +1,4 @@
-//! What a broker tells the cluster when it starts.
+//! The metadata changes that a broker makes at startup.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,24 @@ use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::config::topic;
 use crate::metadata::{Broker, MetadataRecord, Partition, PartitionState, Topic};
 
-/// A broker that starts, before it serves anyone.
+/// Describes a starting broker, before it serves clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Start {
-    /// The cluster's id, should this be its first start; else ignored.
+    /// The cluster ID to record if the metadata has none yet.
     pub cluster: Uuid,
-    /// Where clients find the broker.
+    /// The broker's rack and client endpoints.
     pub broker: Broker,
-    /// Whether it did not stop cleanly before. Written but unflushed records of relaxed topics may
-    /// be gone, so their leader epochs rise: clients that saw them notice (KIP-320).
+    /// Whether the previous shutdown was unclean. Relaxed topics may have lost unflushed records, so their leader
+    /// epochs are bumped to let consumers detect the truncation (KIP-320).
     pub unclean: bool,
 }
 
-/// The records of a start: the cluster on its first day, this broker where it changed, partitions
-/// of cores that no longer exist moved to others (and spread anew where cores were added), leader
-/// epochs of relaxed topics after an unclean stop. Any first part of them is as valid as all: append
-/// them in pieces where they are many (about 60 bytes each, see `FRAME_BYTES_MAX`).
+/// The records that a broker appends at startup. As needed, they create the cluster, update the broker's registration,
+/// redistribute partitions after a change in the core count, and bump the leader epochs of relaxed topics after an
+/// unclean shutdown.
+///
+/// Any prefix of the records is valid on its own, so a long list can be appended in batches. Each record takes about
+/// 60 bytes, and an append is limited to `FRAME_BYTES_MAX`.
 #[must_use]
 pub fn start_records(cx: Context<'_>, start: &Start) -> Vec<MetadataRecord> {
     let node = cx.node();
@@ -37,7 +39,7 @@ pub fn start_records(cx: Context<'_>, start: &Start) -> Vec<MetadataRecord> {
         records.push(MetadataRecord::BrokerRegistered { node, broker: start.broker.clone() });
     }
     let mut placement = Placement::of(cx.image, cx.cores);
-    // Orphans first: they may fill the cores that were added.
+    // Move the partitions of removed cores first, because they may be enough to fill any empty cores.
     let mut moved: BTreeMap<PartitionKey, CoreId> = BTreeMap::new();
     for (key, _) in partitions(cx).filter(|(_, p)| p.core.0 >= cx.cores) {
         moved.insert(key, placement.place());
@@ -72,7 +74,7 @@ fn partitions(cx: Context<'_>) -> impl Iterator<Item = (PartitionKey, &Partition
     cx.image.topics().flat_map(|t| t.keyed())
 }
 
-/// A topic whose settings no longer parse counts as relaxed: a needless epoch does no harm.
+/// A topic whose settings no longer parse counts as relaxed, because an unnecessary epoch bump is harmless.
 fn is_relaxed(cx: Context<'_>, topic: &Topic) -> bool {
     topic::parse(&topic.configs, cx.settings).map_or(true, |settings| settings.is_relaxed())
 }

@@ -1,13 +1,11 @@
-//! Unclean elections: where no replica that is in sync can lead, one that is not does, and what only others had is lost.
+//! Unclean leader elections, which elect an out-of-sync replica and lose the records that it lacks.
 //!
-//! | asked for by | when | which partitions |
-//! |---|---|---|
-//! | `unclean.leader.election.enable` of their topic | whoever is in sync has been away for long enough, see [`uncleanly`] | all |
-//! | an administrator | at once | those that are named |
+//! An administrator can request one for specific partitions at any time. With `unclean.leader.election.enable`, one is
+//! held automatically once the ISR has been unreachable for long enough: see [`automatic_unclean_candidates`].
 //!
-//! The new leader is in sync alone, under an epoch of its own that stays in the metadata: so its followers know that their logs may be cut
-//! below what readers have seen. A member of the ISR or ELR always goes first, then the one whose log goes furthest. Who is fenced, stops,
-//! or is to give the partition up never leads.
+//! The new leader is the only ISR member. Its leader epoch is recorded as unclean, which permits followers to truncate
+//! below the high watermark. A live ISR or ELR member is always preferred, followed by the most up-to-date log. An
+//! out-of-sync replica is not elected if it is fenced, shutting down, or being removed by a reassignment.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,81 +18,90 @@ use super::{Context, Decision, PARTITIONS_PER_REQUEST_MAX, Refused, Why};
 use crate::base::{Bug, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId, planted};
 use crate::metadata::{Image, MetadataRecord, PartitionState};
 
-/// How far a log goes: the epoch of its last record, and its end. Of two the greater one has more of what was acknowledged last.
+/// The leader epoch of a log's last record, and its log end offset. A greater value means a more up-to-date log.
 pub type Reach = (LeaderEpoch, Offset);
 
-/// What is known of brokers beside the metadata.
+/// The state of the surviving replicas that an unclean election needs in addition to the metadata.
 #[derive(Clone, Copy)]
 pub struct Survivors<'a> {
-    /// Whether a broker can be reached and can write.
+    /// Whether a broker is reachable and able to write.
     pub is_there: &'a dyn Fn(NodeId) -> bool,
-    /// How far a replica goes; `None` if it did not say.
+    /// A replica's last epoch and log end offset, or `None` if it did not report them.
     pub reach: &'a dyn Fn(PartitionKey, NodeId) -> Option<Reach>,
 }
 
-/// A replica leads that was not in sync.
+/// The result of an unclean election, used to report the possible data loss.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Loss {
     /// The partition.
     pub key: PartitionKey,
     /// The new leader.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The new leader epoch.
     pub epoch: LeaderEpoch,
-    /// How far its log goes, if it said so: what was behind that is lost.
+    /// The new leader's log end, if it reported one. Records beyond it are lost.
     pub reach: Option<Reach>,
-    /// Who had everything.
+    /// The ISR before the election.
     pub in_sync: Vec<NodeId>,
 }
 
-/// A partition that no replica in sync can lead, and those that could though they are not.
+/// A leaderless partition and the replicas that an unclean election could choose from.
 pub type Unled = (PartitionKey, Vec<NodeId>);
 
-/// What [`unclean_records`] may be asked for without an administrator: partitions of topics that `allow` it, once each replica that is in
-/// sync is `lost`, and each other one that is not there: it could have more than those that are. Whoever asks learns from these how far
-/// they go.
+/// The partitions that are due for an automatic unclean election, among the topics that `allow` one. The caller
+/// collects the candidates' log ends and then calls [`unclean_records`].
+///
+/// Every ISR member must count as lost. So must every other unavailable replica, because it might otherwise return with
+/// more records than the available ones.
 #[must_use]
 pub fn uncleanly(
     image: &Image,
     allow: impl Fn(TopicId) -> bool,
     is_lost: impl Fn(NodeId) -> bool,
-    is_there: impl Fn(NodeId) -> bool,
+    is_available: impl Fn(NodeId) -> bool,
 ) -> Vec<Unled> {
     let allowed = image.unled_topics().filter(|topic| allow(topic.id) || planted(Bug::ElectUnasked));
     let partitions = allowed.flat_map(|topic| topic.keyed());
-    let may_come = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_there(node));
+    let may_return = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_available(node));
     let lost = partitions
-        .filter(|(_, old)| old.isr.iter().all(|&node| is_lost(node)) && !old.replicas.iter().any(may_come))
+        .filter(|(_, old)| old.isr.iter().all(|&node| is_lost(node)) && !old.replicas.iter().any(may_return))
         .filter(|(_, old)| !has_candidates(old, |node| !is_lost(node)));
-    lost.filter_map(|(key, old)| unled(image, key, old, &is_there)).take(PARTITIONS_PER_REQUEST_MAX).collect()
+    lost.filter_map(|(key, old)| unled(image, key, old, &is_available))
+        .take(PARTITIONS_PER_REQUEST_MAX)
+        .collect()
 }
 
 /// The leaderless partitions among those that an administrator names, each with its reachable replicas.
 #[must_use]
-pub fn unled_of(image: &Image, asked: &[(Arc<str>, i32)], is_there: impl Fn(NodeId) -> bool) -> Vec<Unled> {
-    let found = asked.iter().filter_map(|(name, index)| find(image, name, *index).ok());
+pub fn unled_of(
+    image: &Image,
+    requests: &[(Arc<str>, i32)],
+    is_available: impl Fn(NodeId) -> bool,
+) -> Vec<Unled> {
+    let found = requests.iter().filter_map(|(name, index)| find(image, name, *index).ok());
     let reachable =
-        |old: &PartitionState| old.replicas.iter().copied().filter(|&node| is_there(node)).collect();
+        |old: &PartitionState| old.replicas.iter().copied().filter(|&node| is_available(node)).collect();
     found.filter(|(_, old)| is_leaderless(image, old)).map(|(key, old)| (key, reachable(old))).collect()
 }
 
-/// `None` while somebody leads it, or a replica in sync is there to do so, or nobody at all.
+/// The out-of-sync replicas that could lead. Returns `None` if there are none, or if the leader or a member of the ISR
+/// or ELR is live.
 fn unled(
     image: &Image,
     key: PartitionKey,
     old: &PartitionState,
-    is_there: impl Fn(NodeId) -> bool,
+    is_available: impl Fn(NodeId) -> bool,
 ) -> Option<Unled> {
     if old.leader.into_iter().chain(old.eligible()).any(|node| image.is_live(node)) {
         return None;
     }
     let removing = old.removing();
-    let may_lead = |node: &NodeId| !removing.contains(node) && image.is_live(*node) && is_there(*node);
-    let others: Vec<NodeId> = old.replicas.iter().copied().filter(may_lead).collect();
-    (!others.is_empty()).then_some((key, others))
+    let may_lead = |node: &NodeId| !removing.contains(node) && image.is_live(*node) && is_available(*node);
+    let candidates: Vec<NodeId> = old.replicas.iter().copied().filter(may_lead).collect();
+    (!candidates.is_empty()).then_some((key, candidates))
 }
 
-/// The changes by which replicas lead that are not in sync, of those of these partitions that still need it; and what is lost by that.
+/// Holds unclean elections for the partitions in `keys` that still need one. Returns the records and the results.
 #[must_use]
 pub fn unclean_records(
     image: &Image,
@@ -104,7 +111,7 @@ pub fn unclean_records(
     keys.iter().filter_map(|&key| elect(image, key, image.partition(key)?, survivors)).unzip()
 }
 
-/// Decides on partitions that an administrator names, by topic and index, each by itself.
+/// Holds the unclean elections that an administrator requested. Each partition succeeds or fails independently.
 #[must_use]
 pub fn elect_unclean(
     cx: Context<'_>,
@@ -114,12 +121,12 @@ pub fn elect_unclean(
     let (mut records, mut losses, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     let replies = requests.iter().map(|(name, index)| {
         let (key, old) = find(cx.image, name, *index)?;
-        let is_led = old.leader.is_some_and(|leader| cx.image.is_live(leader));
-        if is_led || !seen.insert(key) {
-            return Err(Refused::new(Why::ElectionNotNeeded, "it has its leader"));
+        let has_leader = old.leader.is_some_and(|leader| cx.image.is_live(leader));
+        if has_leader || !seen.insert(key) {
+            return Err(Refused::new(Why::ElectionNotNeeded, "the partition already has a leader"));
         }
         if records.len() >= PARTITIONS_PER_REQUEST_MAX {
-            let message = format!("more than {PARTITIONS_PER_REQUEST_MAX} partitions in one request");
+            let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
             return Err(Refused::new(Why::PolicyViolation, message));
         }
         let eligible = old.eligible().filter(|&node| cx.image.is_live(node));
@@ -130,7 +137,7 @@ pub fn elect_unclean(
         let Some((record, loss)) = elect(cx.image, key, old, survivors) else {
             return Err(Refused::new(
                 Why::EligibleLeadersNotAvailable,
-                "no replica of it is there that could lead",
+                "no replica is available to lead the partition",
             ));
         };
         records.push(record);
@@ -141,16 +148,16 @@ pub fn elect_unclean(
     (Decision { records, replies }, losses)
 }
 
-/// The replica that goes furthest leads, and is in sync alone; the first of those that go as far.
+/// Makes the candidate with the most up-to-date log the leader and only ISR member. Assignment order breaks ties.
 fn elect(
     image: &Image,
     key: PartitionKey,
     old: &PartitionState,
-    Survivors { is_there, reach }: Survivors<'_>,
+    survivors: Survivors<'_>,
 ) -> Option<(MetadataRecord, Loss)> {
-    let (_, others) = unled(image, key, old, is_there)?;
-    let reaches = others.into_iter().map(|node| (reach(key, node), node));
-    let (reach, leader) = reaches.reduce(|best, next| if next.0 > best.0 { next } else { best })?;
+    let (_, candidates) = unled(image, key, old, survivors.is_there)?;
+    let log_ends = candidates.into_iter().map(|node| ((survivors.reach)(key, node), node));
+    let (reach, leader) = log_ends.reduce(|best, next| if next.0 > best.0 { next } else { best })?;
     let mut state = next_state(old, vec![leader], Some(leader));
     let epoch = state.leader_epoch;
     if !planted(Bug::ForgetUnclean) {

@@ -1,16 +1,16 @@
-//! A broker leaves the cluster for good: nothing of it is left but its settings, should one with its id come again.
+//! Permanently removes a broker. Only its dynamic configuration remains, in case the broker ID is reused.
 
 use super::{CORDONED, Refused, Why};
 use crate::base::NodeId;
 use crate::metadata::{ConfigResource, Image, MetadataRecord};
 
-/// The changes that forget a broker; `voters` are the brokers that vote on the metadata. [Another one](super::next_voters) does so in
-/// its place.
+/// The records that unregister a broker. `voters` lists the current metadata voters. If the broker is among them,
+/// [`next_voters`](super::next_voters) replaces it afterwards.
 ///
 /// # Errors
-/// What is to be done before it can leave.
+/// The broker is unknown, still holds replicas, is running, or is the only voter.
 pub fn unregister(image: &Image, node: NodeId, voters: &[NodeId]) -> Result<Vec<MetadataRecord>, Refused> {
-    let refuse = |why, message: String| Err(Refused::new(why, message));
+    let refuse = |kind, message: String| Err(Refused::new(kind, message));
     let id = node.0;
     if image.broker(node).is_none() {
         return refuse(Why::UnknownBroker, format!("there is no broker {id}"));
@@ -20,8 +20,9 @@ pub fn unregister(image: &Image, node: NodeId, voters: &[NodeId]) -> Result<Vec<
     if let Some((topic, _)) = held.next() {
         let (name, more) = (&topic.name, held.count());
         let message = format!(
-            "broker {id} holds replicas of {} partition(s), of topic {name} first: move them to other brokers \
-             (ringlog cluster decommission {id}) or delete the topics, then stop it, and try again",
+            "broker {id} holds replicas of {} partition(s), including topic {name}: move them to \
+             other brokers (ringlog cluster decommission {id}) or delete the topics, then stop it, \
+             and try again",
             more + 1
         );
         return refuse(Why::InvalidRequest, message);
@@ -30,12 +31,12 @@ pub fn unregister(image: &Image, node: NodeId, voters: &[NodeId]) -> Result<Vec<
         return refuse(Why::InvalidRequest, format!("broker {id} is running: stop it, and try again"));
     }
     if voters == [node] {
-        let message = format!("broker {id} alone votes on the metadata: it stays");
+        let message = format!("cannot unregister broker {id}: it is the only metadata voter");
         return refuse(Why::InvalidRequest, message);
     }
-    // Who comes with its id one day shall get replicas.
+    // Remove the cordon, so that a future broker with this ID receives replicas.
     let resource = ConfigResource::Broker(node);
     let is_cordoned = image.configs(resource).is_some_and(|set| set.contains_key(CORDONED));
-    let opened = is_cordoned.then(|| MetadataRecord::ConfigRemoved { resource, name: CORDONED.to_owned() });
-    Ok(opened.into_iter().chain([MetadataRecord::BrokerUnregistered { node }]).collect())
+    let uncordon = is_cordoned.then(|| MetadataRecord::ConfigRemoved { resource, name: CORDONED.to_owned() });
+    Ok(uncordon.into_iter().chain([MetadataRecord::BrokerUnregistered { node }]).collect())
 }

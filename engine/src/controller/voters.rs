@@ -1,47 +1,46 @@
-//! Who votes on the metadata: three brokers once there are as many, so that the cluster outlives each of them.
+//! Chooses the metadata voters. A cluster of three or more brokers gets three, so that it survives the loss of any one.
 //!
-//! | a voter | it is replaced |
-//! |---|---|
-//! | was unregistered | at once, or by nobody where too few brokers are left |
-//! | has another data directory | once a broker can take its place, itself with the new one if it can |
-//! | has been out of reach for long | the same: it votes on until then |
+//! - An unregistered voter is replaced immediately, or removed if too few brokers remain.
+//! - A voter whose data directory has changed is replaced once a broker is ready, preferably the same broker.
+//! - A voter that has been unreachable for a long time is replaced once a broker is ready, and stays until then.
 //!
-//! Where few are left their number stays odd: of two voters each could stop the other.
+//! A shrinking voter set keeps an odd size, because with two voters the failure of either one stops the quorum.
 
 use crate::base::{Bug, NodeId, planted};
 use crate::metadata::{Image, ReplicaKey};
 
-/// As many vote where there are as many brokers; a cluster that was founded by more keeps more.
+/// The target number of voters, given enough brokers. A cluster that was bootstrapped with more keeps that number.
 const VOTERS_WANTED: usize = 3;
 
-/// Whether a broker can be given a vote.
+/// Whether a broker can be promoted to a voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Candidate {
-    /// Now: it has the metadata.
+    /// The broker has caught up with the metadata log.
     Ready,
-    /// Perhaps soon: it has to catch up, or to come back.
+    /// The broker must first catch up or reconnect.
     Later,
-    /// Its settings say no.
+    /// The broker is configured not to vote.
     Never,
 }
 
-/// The voters that a cluster should have instead of these, all in order; `None` where they are right, or have to wait for somebody to
-/// take a place. `leader` leads them and stays. `candidate` tells who else may vote, `is_lost` for whom nobody waits any more.
+/// The sorted voter set that should replace the sorted `voters`. Returns `None` if no change is needed or no
+/// replacement is ready. `leader` always remains a voter. `is_lost` returns whether the cluster has stopped waiting for
+/// a broker.
 #[must_use]
 pub fn next_voters(
     image: &Image,
     (voters, leader): (&[ReplicaKey], NodeId),
-    candidate: impl Fn(NodeId) -> Candidate,
+    readiness: impl Fn(NodeId) -> Candidate,
     is_lost: impl Fn(NodeId) -> bool,
 ) -> Option<Vec<ReplicaKey>> {
     let key = |node| image.session(node).map(|session| ReplicaKey { node, directory: session.directory });
     let is_registered = |node| image.broker(node).is_some();
     let (mut next, mut replaceable, mut has_left) = (Vec::new(), Vec::new(), false);
     for voter in voters {
-        let is_same = key(voter.node).is_none_or(|now| now == *voter);
+        let is_same = key(voter.node).is_none_or(|current| current == *voter);
         match is_lost(voter.node) {
             _ if voter.node == leader => next.push(*voter),
-            // One that founds the cluster may not have registered yet.
+            // A bootstrap voter may not have registered yet.
             false if is_same => next.push(*voter),
             true if !is_registered(voter.node) => has_left = true,
             _ => replaceable.push(*voter),
@@ -51,18 +50,18 @@ pub fn next_voters(
     let grows = live >= VOTERS_WANTED && !planted(Bug::KeepOneVoter);
     let mut count = if grows { voters.len().max(VOTERS_WANTED) } else { voters.len() };
     let may_vote =
-        |node| voters.iter().any(|voter| voter.node == node) || candidate(node) != Candidate::Never;
-    let left = image.brokers().filter(|(node, _)| may_vote(*node)).count().max(1);
-    if has_left && count > left {
-        count = if left.is_multiple_of(2) { left - 1 } else { left };
+        |node| voters.iter().any(|voter| voter.node == node) || readiness(node) != Candidate::Never;
+    let remaining = image.brokers().filter(|(node, _)| may_vote(*node)).count().max(1);
+    if has_left && count > remaining {
+        count = if remaining.is_multiple_of(2) { remaining - 1 } else { remaining };
     }
     let has = |next: &[ReplicaKey], node| next.iter().any(|voter| voter.node == node);
-    let again = replaceable.iter().map(|voter| voter.node);
-    for node in again.chain(image.brokers().map(|(node, _)| node)) {
+    let preferred = replaceable.iter().map(|voter| voter.node);
+    for node in preferred.chain(image.brokers().map(|(node, _)| node)) {
         if next.len() < count
             && !has(&next, node)
             && image.is_live(node)
-            && candidate(node) == Candidate::Ready
+            && readiness(node) == Candidate::Ready
         {
             next.extend(key(node));
         }

@@ -1,5 +1,6 @@
-//! Messages in the words of the crate `raft`, and back. What the crate has beyond them is never used here: proposals that
-//! followers pass on, reads by index, priorities, snapshots that followers ask for.
+//! Converts messages and entries to and from the types of the `raft` crate.
+//!
+//! Ringlog does not use the crate's proposal forwarding, read index, priorities or follower-requested snapshots.
 
 use bytes::Bytes;
 use raft::eraftpb::{self, EntryType, MessageType};
@@ -10,10 +11,11 @@ use crate::base::VoterId;
 use crate::metadata::storage::decode_snapshot;
 use crate::metadata::{EncodedEntry, Position, encode_records};
 
-/// What the crate calls a vote that the last leader wants.
+/// The message context with which the `raft` crate marks a vote request as part of a leadership transfer.
 const TRANSFER: &[u8] = raft::CAMPAIGN_TRANSFER;
 
-/// The crate's form of an entry. It looks at the kind alone: who has yet to apply a change of the voters does not stand for leader.
+/// Converts an entry for the `raft` crate. The crate ignores the data but needs the entry type, because a voter with an
+/// unapplied voter set change must not start an election.
 pub(super) fn to_entry(entry: &EncodedEntry) -> eraftpb::Entry {
     let Position { index, term } = entry.position;
     let entry_type =
@@ -21,13 +23,13 @@ pub(super) fn to_entry(entry: &EncodedEntry) -> eraftpb::Entry {
     eraftpb::Entry { index, term, entry_type, data: entry.records.clone(), ..eraftpb::Entry::default() }
 }
 
-/// Ours of the crate's. A leader's first entry has no data there, and no records here.
+/// Converts an entry from the `raft` crate. A new leader's empty first entry becomes an empty list of records.
 pub(super) fn of_entry(entry: &eraftpb::Entry) -> EncodedEntry {
     let records = if entry.data.is_empty() { encode_records(&[]) } else { entry.data.clone() };
     EncodedEntry { position: Position { index: entry.index, term: entry.term }, records }
 }
 
-/// The crate's form of a message.
+/// Converts an incoming message for the `raft` crate.
 pub(super) fn to_crate(message: Message, store: &Store) -> eraftpb::Message {
     let Message { from, to, term, body } = message;
     let mut out = eraftpb::Message { from: from.0, to: to.0, term, ..eraftpb::Message::default() };
@@ -69,7 +71,8 @@ pub(super) fn to_crate(message: Message, store: &Store) -> eraftpb::Message {
             }
         }
         Body::Snapshot { position, image } => {
-            let voters = store.voters_of(&decode_snapshot(&image).expect("it was read when it came"));
+            let voters =
+                store.voters_of(&decode_snapshot(&image).expect("the snapshot was validated on receipt"));
             let snapshot = out.mut_snapshot();
             snapshot.data = image;
             let metadata = snapshot.mut_metadata();
@@ -83,10 +86,10 @@ pub(super) fn to_crate(message: Message, store: &Store) -> eraftpb::Message {
     out
 }
 
-/// Ours of the crate's.
+/// Converts an outgoing message from the `raft` crate.
 ///
 /// # Panics
-/// If it is one that is never used here.
+/// If the message belongs to a Raft feature that Ringlog does not use.
 pub(super) fn of_crate(mut message: eraftpb::Message) -> Message {
     let position = Position { index: message.index, term: message.log_term };
     let body = match message.get_msg_type() {
@@ -123,7 +126,7 @@ pub(super) fn of_crate(mut message: eraftpb::Message) -> Message {
             }
         }
         MessageType::MsgTimeoutNow => Body::TimeoutNow,
-        other => unreachable!("{other:?} is never sent"),
+        other => unreachable!("unexpected outgoing Raft message type {other:?}"),
     };
     Message { from: VoterId(message.from), to: VoterId(message.to), term: message.term, body }
 }

@@ -1,11 +1,12 @@
-//! Restricts a restarted voter's part in elections, because its data directory may have been restored from an older copy.
+//! Restricts a restarted voter's part in elections, because its data directory may have been restored from an older
+//! copy.
 //!
-//! Raft assumes that a voter never forgets an entry. A rolled-back voter and a lagging voter together could elect a leader that
-//! lacks committed entries. Every voter without a leader broadcasts its log end in pre-vote requests, so the restarted voter waits
-//! for those and supports only the most complete log.
+//! Raft assumes that a voter never forgets an entry. A rolled-back voter and a lagging voter together could elect a
+//! leader that lacks committed entries. Every voter without a leader broadcasts its log end in pre-vote requests, so
+//! the restarted voter waits for those and supports only the most complete log.
 //!
-//! If some voters stay silent, it first fetches the committed metadata of the voter it would side with. When that voter proves a
-//! rollback, the restriction stays. Otherwise it ends after [`SILENT_VOTER_WAIT`].
+//! If some voters stay silent, it first fetches the committed metadata of the voter it would side with. When that voter
+//! proves a rollback, the restriction stays. Otherwise it ends after [`SILENT_VOTER_WAIT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::metadata::{Position, ReplicaKey, VoterSet};
 /// Time for a running voter to reconnect and to request votes twice.
 const SILENT_VOTER_WAIT: Duration = ELECTION_MAX.saturating_mul(3);
 
-/// Above the number of elections that a rollback is likely to hide, and far below the gap that a quorum recovery leaves.
+/// Above the number of elections that a rollback is likely to hide, and far below the gap that a quorum recovery
+/// leaves.
 const SKIPPED_TERMS_MIN: u64 = 64;
 
 /// The restarted voter at the moment a message arrives.
@@ -49,8 +51,9 @@ impl ElectionGate {
 
     /// How many terms a leaderless voter must skip now. This happens once, while it waits for silent voters.
     ///
-    /// After an undetected rollback, they may hold entries of terms that this voter forgot. Reusing such a term would give different
-    /// entries the same position, and hide the divergence. The count is random because the forgotten history may have skipped too.
+    /// After an undetected rollback, they may hold entries of terms that this voter forgot. Reusing such a term would
+    /// give different entries the same position, and hide the divergence. The count is random because the forgotten
+    /// history may have skipped too.
     pub fn terms_to_skip(&mut self, own: &RestartedVoter, now: Instant, random: u8) -> Option<u64> {
         let is_due = !self.has_skipped_terms
             && !own.is_rolled_back
@@ -96,7 +99,8 @@ mod tests {
 
     use super::*;
 
-    /// Voter 1 of `count` receives pre-vote requests: sender, index of the sender's last entry, and arrival time in seconds.
+    /// Voter 1 of `count` receives pre-vote requests: sender, index of the sender's last entry, and arrival time in
+    /// seconds.
     fn admitted(count: i32, is_rolled_back: bool, requests: &[(i32, u64, u64)]) -> Vec<bool> {
         let key = |node: i32| ReplicaKey { node: NodeId(node), directory: Uuid::from_u128(node as u128) };
         let voters = VoterSet { voters: (1..=count).map(key).collect(), outgoing: Vec::new() };

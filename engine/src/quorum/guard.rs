@@ -1,5 +1,7 @@
-//! Which messages a voter hears. The crate `raft` ends the process where voters contradict what each of them may count on: after
-//! a directory was exchanged or restored from a copy, say. Such messages are refused before it sees them.
+//! Validates incoming Raft messages.
+//!
+//! The `raft` crate panics on messages that violate Raft's assumptions, as can happen after a data directory is
+//! replaced or restored from a backup. Such messages are rejected before they reach the crate.
 
 use raft::{Raft, StateRole};
 
@@ -8,69 +10,72 @@ use super::store::Store;
 use crate::base::VoterId;
 use crate::metadata::Position;
 
-/// Terms and indexes are far below this for ever: what is added to them does not overflow.
+/// The largest accepted term or index. Real values stay far below it, and the headroom prevents overflow.
 const NUMBER_MAX: u64 = u64::MAX / 4;
 
-/// Why a message is not heard. Nothing has changed.
+/// The reason a Raft message was rejected. The voter's log, term and vote are unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields are in the messages")]
+#[expect(missing_docs, reason = "the error messages describe the variants and fields")]
 pub enum Refused {
-    #[error("a message from voter {from} to voter {to} has reached voter {this}")]
+    #[error("voter {this} received a Raft message from voter {from} addressed to voter {to}")]
     Misdirected { from: VoterId, to: VoterId, this: VoterId },
-    #[error("voter {from} is none of this quorum")]
+    #[error("voter {from} is not a member of the metadata quorum")]
     Stranger { from: VoterId },
-    #[error("voter {from} says what no voter says: a term or an index out of order")]
+    #[error("voter {from} sent a Raft message with an invalid term or index")]
     Nonsense { from: VoterId },
     #[error(
-        "voter {from} has entry {through}, and the leader's log ends with {end}: was a directory exchanged?"
+        "voter {from} acknowledged metadata entry {through}, but the active controller's log ends at {end}; \
+         check whether a data directory was replaced"
     )]
     Ahead { from: VoterId, through: u64, end: u64 },
     #[error(
-        "the leader counts on entry {committed} in this log, which ends with {end}: was its directory restored from a copy?"
+        "this voter previously acknowledged metadata entry {committed}, but its log ends at {end}; \
+         check whether its data directory was restored from a copy"
     )]
     Lost { committed: u64, end: u64 },
     #[error("committed metadata entry {index} differs from the active controller's")]
     Diverged { index: u64 },
-    #[error("this voter writes, and cannot lead yet")]
+    #[error("this voter cannot become the active controller until its pending metadata writes finish")]
     Busy,
 }
 
-/// Whether something is to be written first: who stands for election before that stands for a log that it may not have.
+/// Whether entries or a snapshot are waiting to be written. The voter must not start an election until they are,
+/// because it would advertise a log that it could still lose.
 pub(super) fn has_unwritten(raft: &Raft<Store>) -> bool {
     !raft.raft_log.unstable_entries().is_empty() || raft.snap().is_some()
 }
 
-/// Whether a message may go to the crate.
+/// Checks that a message is safe to pass to the `raft` crate.
 pub(super) fn check(raft: &Raft<Store>, message: &Message) -> Result<(), Refused> {
     let Message { from, to, term, ref body } = *message;
     let this = VoterId(raft.id);
     if to != this || from == this || from.0 == 0 {
         return Err(Refused::Misdirected { from, to, this });
     }
-    // A message without a term is the crate's own word to itself.
-    let sane = |Position { index, term: of }: Position| {
-        index <= NUMBER_MAX && of <= term && (index == 0) == (of == 0)
+    // Term 0 is rejected because the `raft` crate reserves it for local messages.
+    let is_valid_position = |Position { index, term: entry_term }: Position| {
+        index <= NUMBER_MAX && entry_term <= term && (index == 0) == (entry_term == 0)
     };
-    let is_sane = (1..=NUMBER_MAX).contains(&term)
+    let is_valid = (1..=NUMBER_MAX).contains(&term)
         && match body {
             Body::Append { before, committed, entries } => {
                 let mut last = *before;
-                sane(last)
+                is_valid_position(last)
                     && *committed <= NUMBER_MAX
                     && entries.iter().all(|entry| {
                         let follows =
                             entry.position.index == last.index + 1 && entry.position.term >= last.term;
                         last = entry.position;
-                        follows && sane(last)
+                        follows && is_valid_position(last)
                     })
             }
             Body::Appended { through } => *through <= NUMBER_MAX,
             Body::Parted { before, hint } => *before <= NUMBER_MAX && hint.index <= NUMBER_MAX,
-            Body::VoteRequest { last, .. } => sane(*last),
-            Body::Snapshot { position, .. } => sane(*position) && position.index > 0,
+            Body::VoteRequest { last, .. } => is_valid_position(*last),
+            Body::Snapshot { position, .. } => is_valid_position(*position) && position.index > 0,
             Body::Heartbeat { .. } | Body::HeartbeatAnswer | Body::Vote { .. } | Body::TimeoutNow => true,
         };
-    if !is_sane {
+    if !is_valid {
         return Err(Refused::Nonsense { from });
     }
     let end = raft.raft_log.last_index();
@@ -80,7 +85,7 @@ pub(super) fn check(raft: &Raft<Store>, message: &Message) -> Result<(), Refused
         {
             Err(Refused::Ahead { from, through, end })
         }
-        // The leader names what this voter has told it that it has.
+        // A heartbeat's commit index never exceeds what this voter has acknowledged, so the voter has lost entries.
         Body::Heartbeat { committed } if term >= raft.term && committed > end => {
             Err(Refused::Lost { committed, end })
         }

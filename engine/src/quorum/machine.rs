@@ -1,4 +1,6 @@
-//! [`Machine`]: one voter's mind. Time and messages go in; what to write, what to say and what is committed come out.
+//! [`RaftMachine`]: one voter's Raft state machine, without I/O.
+//!
+//! Its inputs are time and messages. Its outputs are state to persist, messages to send and committed entries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,117 +16,118 @@ use crate::base::{Bug, Instant, VoterId, planted};
 use crate::metadata::storage::decode_snapshot;
 use crate::metadata::{Ballot, EncodedEntry, Image, MetadataRecord, Position, encode_records};
 
-/// How finely time is counted.
+/// The resolution of Raft's timers.
 const TICK: Duration = Duration::from_millis(50);
 
-/// A leader is heard this often, in ticks.
+/// The leader's heartbeat interval, in ticks.
 const HEARTBEAT_TICKS: usize = 2;
 
-/// A follower that hears no leader for this many ticks asks whether it should lead; up to twice as many, by voter and term.
+/// The minimum election timeout, in ticks. The actual timeout is up to twice as long, depending on voter and term.
 const ELECTION_TICKS: usize = 10;
 
-/// After this long without a leader every voter has asked.
+/// The maximum election timeout. After this long without a leader, every voter has requested votes.
 pub const ELECTION_MAX: Duration = TICK.saturating_mul(2 * ELECTION_TICKS as u32);
 
-/// One message has entries of about so many bytes, or one entry.
+/// The approximate size limit of one append message. A larger entry is sent on its own.
 const APPEND_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Messages with entries that are on their way to one follower.
+/// The maximum number of append messages in flight to one follower.
 const APPENDS_MAX: usize = 64;
 
-/// A follower that has answered so many heartbeats since it was sent a snapshot has it, or it was lost. Heartbeats that were on their
-/// way before it are fewer: it is two seconds of them.
+/// After this many heartbeat responses, a snapshot sent to the follower has either arrived or been lost. This is two
+/// seconds of heartbeats, more than could have been in flight ahead of the snapshot.
 const ANSWERS_BEHIND_SNAPSHOT: u32 = 20;
 
-/// What a voter begins with: all of it durable.
+/// The durable state from which a voter starts.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Who it is.
+    /// This voter's ID.
     pub id: VoterId,
-    /// The voters of the founding, which count as long as the metadata name no others.
+    /// The bootstrap voters, which apply until the metadata contains a voter set.
     pub voters: Vec<VoterId>,
-    /// Its newest term and vote, and what is known to be committed of the entries.
+    /// The latest term, vote and known commit index.
     pub ballot: Ballot,
-    /// The entry before the first.
+    /// The position immediately before the first of `entries`.
     pub base: Position,
-    /// The log.
+    /// The log entries after `base`.
     pub entries: Vec<EncodedEntry>,
-    /// What is committed and applied.
+    /// The metadata image with all known committed entries applied.
     pub applied: Image,
 }
 
-/// What is to be done, in this order, before the machine is asked for anything else; then [`Machine::stored`].
+/// The I/O that the Raft state machine needs. Perform it in field order, then call [`RaftMachine::finish_work`] before
+/// using the state machine again.
 #[derive(Default, Debug)]
 pub struct Work {
-    /// May leave at once.
+    /// Messages that can be sent immediately.
     pub messages: Vec<Message>,
-    /// A new term or vote.
+    /// A new term or vote to persist.
     pub ballot: Option<Ballot>,
-    /// Takes the place of the whole log.
+    /// A snapshot that replaces the whole log.
     pub snapshot: Option<Image>,
-    /// Each takes the place of what is at its index and behind it.
+    /// Entries to persist. They replace any existing entries at the same or higher indexes.
     pub entries: Vec<EncodedEntry>,
-    /// May leave once all of that is durable.
+    /// Messages that can be sent only once the ballot, snapshot and entries are durable.
     pub answers: Vec<Message>,
 }
 
-/// What a voter is just now.
+/// A voter's current role in Raft.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// It takes changes.
+    /// The voter is the active controller and accepts proposals.
     Leader,
-    /// It asks for votes.
+    /// The voter is requesting votes or pre-votes.
     Candidate,
-    /// It hears a leader, or waits for one.
+    /// The voter follows a leader or is waiting for one.
     Follower,
 }
 
-/// A voter's log, as far as the leader knows.
+/// A voter's log end, as known to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoterEnd {
-    /// Who.
+    /// The voter's ID.
     pub id: VoterId,
-    /// The index of its last durable entry.
+    /// The index of the voter's last durable entry.
     pub end: u64,
 }
 
 /// The quorum as one voter sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumStatus {
-    /// This voter.
+    /// This voter's ID.
     pub id: VoterId,
-    /// What it is.
+    /// This voter's role.
     pub role: Role,
-    /// Who leads, if that is known.
+    /// The current leader, if known.
     pub leader: Option<VoterId>,
-    /// The term.
+    /// The current Raft term.
     pub term: u64,
-    /// The index of the last entry that is committed.
+    /// The index of the last committed entry.
     pub committed: u64,
-    /// All voters by id. Who does not lead knows its own end only.
+    /// The log ends of all voters, sorted by ID. Only the leader knows those of other voters.
     pub voters: Vec<VoterEnd>,
 }
 
-/// One voter.
+/// One voter's Raft state machine. The caller performs its I/O: see [`RaftWork`].
 pub struct Machine {
     pub(super) raw: RawNode<Store>,
     ready: Option<Ready>,
-    /// Messages that became due while something was stored.
+    /// Messages queued for the next [`RaftWork`], such as those produced by a completed write.
     due: Vec<Message>,
-    /// What of term and vote is durable.
+    /// The latest durable term and vote.
     written: Ballot,
     writing: Option<Ballot>,
     installing: Option<Image>,
     ticked: Option<Instant>,
-    /// Heartbeats that followers have answered since each was sent a snapshot.
+    /// The number of heartbeat responses from each follower since it was sent a snapshot.
     answers: BTreeMap<VoterId, u32>,
 }
 
 impl Machine {
-    /// A voter that starts. One that is alone leads at once.
+    /// Starts a voter from its durable state. A sole voter becomes the leader immediately.
     ///
     /// # Panics
-    /// If the start contradicts itself: entries with a gap.
+    /// If the initial state is inconsistent, for example if the entries have a gap.
     #[must_use]
     pub fn new(start: Start) -> Machine {
         let Start { id, mut voters, ballot, base, entries, applied } = start;
@@ -155,24 +158,24 @@ impl Machine {
             pre_vote: true,
             ..Config::default()
         };
-        let quiet = slog::Logger::root(slog::Discard, slog::o!());
-        let raw = RawNode::new(&config, store, &quiet).expect("the configuration is sound");
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let raw = RawNode::new(&config, store, &logger).expect("the Raft configuration is valid");
         let (ready, due, writing, installing, ticked) = (None, Vec::new(), None, None, None);
         let answers = BTreeMap::new();
         let mut machine = Machine { raw, ready, due, written, writing, installing, ticked, answers };
         if machine.is_alone() {
-            machine.raw.campaign().expect("nobody else is asked");
+            machine.raw.campaign().expect("a sole voter can always start an election");
         }
         machine
     }
 
-    /// Whether it has a vote, and nobody else.
+    /// Whether this is the only voter in the quorum.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.raw.raft.prs().is_singleton() && self.raw.raft.promotable()
     }
 
-    /// Whether it takes changes.
+    /// Whether this voter is the Raft leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
@@ -204,14 +207,14 @@ impl Machine {
         }
     }
 
-    /// The last entry, written or not.
+    /// The position of the last entry, which may not be durable yet.
     #[must_use]
     pub fn last(&self) -> Position {
         let log = &self.raw.raft.raft_log;
         Position { index: log.last_index(), term: log.last_term() }
     }
 
-    /// The entries behind what is applied, those included that are not written yet.
+    /// The entries that have not been applied, including those that are not durable yet.
     #[must_use]
     pub fn unapplied(&self) -> Vec<EncodedEntry> {
         let log = &self.raw.raft.raft_log;
@@ -220,22 +223,23 @@ impl Machine {
             return Vec::new();
         }
         let entries = log.entries(applied + 1, None, GetEntriesContext::empty(false));
-        entries.expect("only what is applied is forgotten").iter().map(of_entry).collect()
+        entries.expect("only applied entries are evicted").iter().map(of_entry).collect()
     }
 
-    /// The written entries behind an index.
+    /// The durable entries after `index`.
     #[must_use]
     pub fn written_behind(&self, index: u64) -> Vec<EncodedEntry> {
         self.raw.raft.store().behind(index).iter().map(of_entry).collect()
     }
 
-    /// The written entries behind `after`, up to an index; `None` if not all of them are kept, or another entry is there.
+    /// The durable entries following `after`, up to and including index `through`. Returns `None` if some were evicted
+    /// from memory, or if the log does not contain `after`.
     #[must_use]
     pub fn written_between(&self, after: Position, through: u64) -> Option<Vec<EncodedEntry>> {
         let store = self.raw.raft.store();
-        let is_there = store.term(after.index).is_ok_and(|term| term == after.term);
+        let is_in_log = store.term(after.index).is_ok_and(|term| term == after.term);
         let entries = store.behind(after.index).iter().take_while(|entry| entry.index <= through);
-        is_there.then(|| entries.map(of_entry).collect())
+        is_in_log.then(|| entries.map(of_entry).collect())
     }
 
     /// The term of a written entry, if it is still in memory.
@@ -249,21 +253,21 @@ impl Machine {
         raft.become_follower(raft.term + count, 0);
     }
 
-    /// When [`Machine::tick`] has something to do next; never, for one that is alone.
+    /// When [`RaftMachine::tick`] should next be called. Returns `None` for a sole voter, which needs no timers.
     #[must_use]
     pub fn due(&self) -> Option<Instant> {
         let since = self.ticked.unwrap_or_default();
         (!self.is_alone()).then(|| since.after(TICK))
     }
 
-    /// Lets time pass.
+    /// Advances the election and heartbeat timers to `now`.
     pub fn tick(&mut self, now: Instant) {
         let Some(since) = self.ticked.filter(|_| !self.is_alone()) else {
             self.ticked = Some(now);
             return;
         };
         let ticks = now.since(since).as_nanos() / TICK.as_nanos();
-        // Who stood still has heard nobody meanwhile: what was said is still to be read.
+        // After a stall, heartbeats may be waiting unread. Replaying every missed tick would start a needless election.
         let late = ticks > HEARTBEAT_TICKS as u128;
         self.ticked = Some(if late { now } else { since.after(TICK * ticks as u32) });
         for _ in 0..ticks.min(HEARTBEAT_TICKS as u128) {
@@ -276,16 +280,17 @@ impl Machine {
         if raft.state != StateRole::Leader && guard::has_unwritten(raft) {
             return;
         }
-        // The crate draws time-outs from the thread's generator, and looks at them here alone.
+        // The `raft` crate draws timeouts from a thread-local random generator and reads them only in `tick`, so
+        // overriding the timeout here makes it deterministic.
         let ticks = election_ticks(raft.id, raft.term);
         raft.set_randomized_election_timeout(ticks);
         self.raw.tick();
     }
 
-    /// Hears another voter.
+    /// Processes a message from another voter.
     ///
     /// # Errors
-    /// Why it does not. Who said so should be told of, and not listened to for a while.
+    /// The message was rejected. The caller should log the error and ignore the sender for a while.
     pub fn step(&mut self, mut message: Message) -> Result<(), Refused> {
         let Message { from, to, term, .. } = message;
         let checked = guard::check(&self.raw.raft, &message);
@@ -295,7 +300,7 @@ impl Machine {
         }
         checked?;
         if self.is_alone() {
-            // Whoever voted before may not know yet that it does no more. Nobody else can lead, and nobody's vote counts.
+            // The sender may not know yet that it was removed from the voter set. It can neither lead nor vote.
             return Ok(());
         }
         match &mut message.body {
@@ -313,7 +318,8 @@ impl Machine {
         self.raw.step(message).map_err(|_| Refused::Stranger { from })
     }
 
-    /// Resends entries to a follower that has lost some it had acknowledged. The crate would ignore its rejections as stale.
+    /// Resends entries to a follower that has lost some it had acknowledged. The crate would ignore its rejections as
+    /// stale.
     fn rewind_follower(&mut self, follower: VoterId, end: u64) {
         let raft = &mut self.raw.raft;
         if let Some(progress) = raft.mut_prs().get_mut(follower.0).filter(|progress| progress.matched > end) {
@@ -323,8 +329,10 @@ impl Machine {
         }
     }
 
-    /// The crate says nothing to a follower before that one has answered its snapshot. The answer may be lost with a connection that is
-    /// back before anybody misses it; then the follower is asked what it has.
+    /// Probes a follower again if its snapshot has gone unacknowledged for too long.
+    ///
+    /// The `raft` crate sends a follower no entries until it acknowledges the snapshot. That response can be lost when
+    /// a connection is re-established before the disconnect is noticed.
     fn look_for_lost_snapshot(&mut self, follower: VoterId) {
         let progress = self.raw.raft.prs().get(follower.0);
         if progress.is_none_or(|progress| progress.state != ProgressState::Snapshot) {
@@ -339,14 +347,14 @@ impl Machine {
         }
     }
 
-    /// The connection to another voter has ended, and with it what was on its way.
+    /// Reports that the connection to `voter` has closed, so messages in flight are lost.
     pub fn disconnected(&mut self, voter: VoterId) {
         self.raw.report_snapshot(voter.0, SnapshotStatus::Failure);
         self.raw.report_unreachable(voter.0);
     }
 
-    /// Proposes a change: where it stands if it is committed. Another entry may be committed there instead. `None` where this
-    /// voter does not lead, or gives its place to another.
+    /// Proposes `records` as one entry and returns its position. A different entry may end up committed at that index.
+    /// Returns `None` if this voter is not the leader or is transferring leadership.
     #[must_use]
     pub fn propose(&mut self, records: &[MetadataRecord]) -> Option<Position> {
         if !self.is_leader() {
@@ -357,10 +365,10 @@ impl Machine {
         Some(Position { index: raft.raft_log.last_index(), term: raft.term })
     }
 
-    /// A leader that stops gives its place to another voter that has all it has, as soon as there is one.
+    /// Starts a leadership transfer to the most up-to-date voter, which takes over once it has the whole log.
     pub fn transfer(&mut self) {
         let this = self.raw.raft.id;
-        // Not to one that is about to lose its vote.
+        // Skip voters that are being removed.
         let staying = self.raw.raft.prs().conf().to_conf_state().voters;
         let others = self.raw.raft.prs().iter().filter(|(id, _)| **id != this && staying.contains(id));
         let furthest = others.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id);
@@ -369,30 +377,31 @@ impl Machine {
         }
     }
 
-    /// What is to be done now, if anything.
+    /// Takes the pending writes and messages, if there are any.
     ///
     /// # Panics
-    /// If the last work was not finished: see [`Machine::stored`] and [`Machine::restart`].
+    /// If the previous work was not ended with [`RaftMachine::finish_work`] or [`RaftMachine::restart`].
     pub fn work(&mut self) -> Option<Work> {
-        assert!(self.ready.is_none(), "one piece of work at a time");
+        assert!(self.ready.is_none(), "the previous Raft work was not finished");
         let mut work = Work { messages: std::mem::take(&mut self.due), ..Work::default() };
-        // One that was alone has told nobody of its term yet.
+        // A former sole voter has not persisted its term yet, so a ballot can be due even if Raft has nothing ready.
         work.ballot = self.new_ballot();
         self.writing = work.ballot;
         if !self.raw.has_ready() {
             return (!work.messages.is_empty() || work.ballot.is_some()).then_some(work);
         }
         let mut ready = self.raw.ready();
-        let now = ready.take_messages().into_iter().map(of_crate);
-        // A leader's messages need not wait for its own disk, but for its vote for itself.
+        let immediate = ready.take_messages().into_iter().map(of_crate);
+        // A leader may send entries before they are durable locally, but not before its own vote is.
         if work.ballot.is_some() {
-            work.answers.extend(now)
+            work.answers.extend(immediate)
         } else {
-            work.messages.extend(now)
+            work.messages.extend(immediate)
         }
         work.answers.extend(ready.take_persisted_messages().into_iter().map(of_crate));
         if !ready.snapshot().is_empty() {
-            let image = decode_snapshot(&ready.snapshot().data).expect("it was read when it came");
+            let image =
+                decode_snapshot(&ready.snapshot().data).expect("the snapshot was validated on receipt");
             self.installing = Some(image.clone());
             work.snapshot = Some(image);
         }
@@ -410,19 +419,19 @@ impl Machine {
         self.written
     }
 
-    /// The newest term and vote, where they are not durable yet. A voter that is alone tells nobody of them, and its entries have
-    /// the term.
+    /// The current term and vote, if they need to be persisted. A sole voter skips this write, because it sends no
+    /// messages and its entries record the term.
     fn new_ballot(&self) -> Option<Ballot> {
         let raft = &self.raw.raft;
         let vote = Some(VoterId(raft.vote)).filter(|vote| vote.0 != 0);
         let is_new = (raft.term, vote) != (self.written.term, self.written.vote);
-        // A committed entry may be on its way to the log, where another one stands in its place until then.
+        // Until a committed entry is written, the on-disk log may hold a different entry at the same index.
         let committed = raft.raft_log.committed.min(raft.raft_log.persisted);
         (is_new && !self.is_alone()).then_some(Ballot { term: raft.term, vote, committed })
     }
 
-    /// The last work is done, and durable. Gives the entries that are committed now, to be applied one after the other;
-    /// then [`Machine::applied`].
+    /// Reports that the last [`RaftWork`] is durable and returns the newly committed entries. Apply them in order, then
+    /// call [`RaftMachine::set_applied`].
     pub fn stored(&mut self) -> Vec<EncodedEntry> {
         self.written = self.writing.take().unwrap_or(self.written);
         let Some(mut ready) = self.ready.take() else { return Vec::new() };
@@ -440,9 +449,9 @@ impl Machine {
             Vec::new()
         };
         let mut committed = ready.take_committed_entries();
-        let mut further = self.raw.advance_append(ready);
-        committed.extend(further.take_committed_entries());
-        self.due.extend(further.take_messages().into_iter().map(of_crate));
+        let mut light_ready = self.raw.advance_append(ready);
+        committed.extend(light_ready.take_committed_entries());
+        self.due.extend(light_ready.take_messages().into_iter().map(of_crate));
         self.raw.advance_apply();
         if planted(Bug::ApplyUncommitted) {
             return written;
@@ -450,19 +459,19 @@ impl Machine {
         committed.iter().map(of_entry).collect()
     }
 
-    /// What was committed is applied: this is the image now.
+    /// Records the metadata image that results from applying the committed entries.
     pub fn applied(&mut self, image: Image) {
         self.raw.raft.mut_store().apply(image);
     }
 
-    /// The last work could not be done. The voter goes on as if it had stopped before it and started again: what it proposed and
-    /// did not write is forgotten, and it leads in a later term at best.
+    /// Resets the state machine to its durable state after a failed write, as if the process had restarted. Unwritten
+    /// proposals are dropped, and the voter can lead again only in a later term.
     pub fn restart(&mut self) {
         let raft = &mut self.raw.raft;
         let (id, term) = (VoterId(raft.id), raft.term);
         let mut store = std::mem::take(raft.mut_store());
         if store.hard.term < term {
-            // Nobody was told of a vote in it.
+            // Clearing the vote is safe, because no vote in this term was sent.
             (store.hard.term, store.hard.vote) = (term, 0);
         }
         store.hard.commit = store.hard.commit.max(store.applied().position().index);
@@ -472,7 +481,7 @@ impl Machine {
     }
 }
 
-/// How many ticks a voter waits for a leader in a term: the same whenever it is asked, another for each voter and term.
+/// The election timeout in ticks. It varies with voter and term, but is deterministic so that simulations replay.
 fn election_ticks(voter: u64, term: u64) -> usize {
     let mixed = (voter ^ term.wrapping_mul(0x9e37_79b9_7f4a_7c15)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     ELECTION_TICKS + ((mixed ^ (mixed >> 32)) % ELECTION_TICKS as u64) as usize

@@ -1,4 +1,4 @@
-//! [`Member`]: whatever part a broker has in the metadata quorum.
+//! [`QuorumMember`]: a broker's role in the metadata quorum.
 
 use super::observer::{NotTaken, Observer};
 use super::voter::Voter;
@@ -6,37 +6,37 @@ use crate::base::{Bug, TopicId, planted};
 use crate::io::Disk;
 use crate::metadata::{AppendError, Ballot, EncodedEntry, Image, OpenError, Position, ReplicaKey};
 
-/// A broker's part in the metadata quorum, with its disk.
-#[expect(clippy::large_enum_variant, reason = "a process has one")]
+/// A broker's role in the metadata quorum, together with its metadata log.
+#[expect(clippy::large_enum_variant, reason = "there is only one instance per process")]
 pub enum Member<D: Disk> {
-    /// It decides with others what is committed, or alone.
+    /// The broker takes part in elections and commits.
     Voter(Voter<D>),
-    /// It is told.
+    /// The broker only fetches committed metadata.
     Observer(Observer<D>),
 }
 
 impl<D: Disk> Member<D> {
-    /// Opens what the disk has: a voter where its file, or its founding, names `voters`; an observer where those are none. What it is
-    /// then follows from the metadata, where they say who votes.
+    /// Opens the metadata log as a voter, or as an observer if `voters` is empty. `voters` comes from the ballot file
+    /// or from bootstrap. If the committed metadata contains a voter set, the role is then updated to match it.
     ///
     /// # Errors
-    /// As [`Voter::open`] and [`Observer::open`].
+    /// See [`Voter::open`] and [`Observer::open`].
     pub async fn open(disk: D, own: ReplicaKey, voters: &[ReplicaKey]) -> Result<Member<D>, OpenError> {
         let member = match voters {
             [] => Member::Observer(Observer::open(disk).await?),
             voters => Member::Voter(Voter::open(disk, own, voters).await?),
         };
-        // What cannot be written now is tried again while it runs.
+        // A failed role change is retried while the broker runs.
         Ok(member.take_part(own).await.0)
     }
 
-    /// Becomes a voter or an observer, if it is none by what is committed.
+    /// Switches between voter and observer if the committed voter set requires it.
     ///
     /// # Errors
-    /// It could not be written, and the member is what it was: to be tried again.
+    /// The new role could not be persisted. The member keeps its old role, and the caller should retry.
     pub async fn take_part(self, own: ReplicaKey) -> (Member<D>, Result<(), NotTaken>) {
-        let votes = self.certain().voters().map(|set| set.contains(&own));
-        match (self, votes) {
+        let is_voter = self.certain().voters().map(|set| set.contains(&own));
+        match (self, is_voter) {
             (Member::Observer(observer), Some(true)) => match Voter::of_observer(observer, own).await {
                 Ok(voter) => (Member::Voter(voter), Ok(())),
                 Err((observer, error)) => (Member::Observer(observer), Err(AppendError::Disk(error).into())),
@@ -49,7 +49,8 @@ impl<D: Disk> Member<D> {
         }
     }
 
-    /// Turns it into an observer that presents `image`, for a broker without peers. It never writes that image or anything else.
+    /// Converts the member into an observer that serves `image`, for a broker without peers. Nothing is written to
+    /// disk.
     #[must_use]
     pub fn into_read_only(self, image: Image) -> Member<D> {
         let log = match self {
@@ -59,7 +60,7 @@ impl<D: Disk> Member<D> {
         Member::Observer(Observer::over(log, Ballot::default(), image, Vec::new()))
     }
 
-    /// What is committed, and would be known to be after a restart.
+    /// The metadata that is committed and would still be known as committed after a restart.
     #[must_use]
     pub fn certain(&self) -> &Image {
         match self {
@@ -91,7 +92,7 @@ impl<D: Disk> Member<D> {
         term.map_or(other.term > own.term, |term| term != other.term)
     }
 
-    /// Topics that are deleted, and whose files may be there still.
+    /// Takes the IDs of deleted topics whose files may still exist.
     pub fn take_deleted(&mut self) -> Vec<TopicId> {
         match self {
             Member::Voter(voter) => voter.take_deleted(),
@@ -99,7 +100,8 @@ impl<D: Disk> Member<D> {
         }
     }
 
-    /// The entries that an observer lacks that knows everything up to there; `None` if not all of them are kept.
+    /// The committed entries that an observer at position `after` is missing. Returns `None` if they are not all in
+    /// memory, in which case the observer needs a snapshot.
     #[must_use]
     pub fn behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
         match self {

@@ -1,26 +1,27 @@
-//! What voters say to each other, and its bytes.
+//! Raft messages and their wire format.
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 0 | version, 1 |
 //! | 1 | kind |
-//! | 2–9, 10–17 | u64 voter that speaks, u64 voter that is meant |
+//! | 2–9, 10–17 | u64 sender ID, u64 recipient ID |
 //! | 18–25 | u64 term |
-//! | … | by kind |
+//! | … | fields that depend on the kind |
 //!
 //! | kind | message | fields |
 //! |---|---|---|
-//! | 1 | append | u64 index, u64 term before the entries; u64 committed index; list of {u64 index, u64 term, u32 length, records} |
-//! | 2 | appended | u64 index up to which the logs agree |
-//! | 3 | parted | u64 index that was before the entries; u64 index, u64 term to look from next |
+//! | 1 | append | u64 previous index, u64 previous term, u64 committed index, list of entries |
+//! | 2 | append accepted | u64 index up to which the logs match |
+//! | 3 | append rejected | u64 previous index of the append; u64 index, u64 term to probe next |
 //! | 4 | heartbeat | u64 committed index |
-//! | 5 | heartbeat answer | |
+//! | 5 | heartbeat response | |
 //! | 6 | vote request | u8 election; u64 index, u64 term of the last entry |
 //! | 7 | vote | u8 election, u8 granted |
 //! | 8 | snapshot | u32 length, bytes as in `meta/snapshot` |
 //! | 9 | timeout now | |
 //!
-//! Lists begin with their u32 count. A kind or version that is not here is an error.
+//! A list begins with a u32 count. An entry consists of u64 index, u64 term, u32 length and the records. An unknown
+//! kind or version is an error.
 
 use bytes::Bytes;
 
@@ -31,93 +32,93 @@ use crate::metadata::{EncodedEntry, Position, SNAPSHOT_BYTES_MAX};
 
 const VERSION: u8 = 1;
 
-/// The longest message, bytes: a snapshot in its frame.
+/// The maximum size of an encoded message: the largest snapshot plus the header.
 pub const MESSAGE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + 64;
 
 const ENTRY_BYTES_MIN: usize = 24;
 
-/// What one voter says to another.
+/// A Raft message from one voter to another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
-    /// Who speaks.
+    /// The sender.
     pub from: VoterId,
-    /// Who is meant.
+    /// The recipient.
     pub to: VoterId,
-    /// The speaker's term; before an election that is only a question, the one that it would begin.
+    /// The sender's term. For a pre-vote, this is the term that the election would start.
     pub term: u64,
-    /// What is said.
+    /// The message type and its fields.
     pub body: Body,
 }
 
-/// What is said.
+/// The type and payload of a Raft message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
-    /// The leader: entries behind `before`, and up to where all is committed.
+    /// The leader replicates entries and its commit index (Raft's AppendEntries).
     Append {
-        /// The entry before the first of them.
+        /// The position immediately before the first of `entries`.
         before: Position,
-        /// The index of the last entry that is committed.
+        /// The leader's commit index.
         committed: u64,
-        /// The entries, one after the other.
+        /// Consecutive log entries.
         entries: Vec<EncodedEntry>,
     },
-    /// The follower's log is durable, and the leader's, up to here.
+    /// The follower acknowledges an append or a snapshot.
     Appended {
-        /// An index.
+        /// The index up to which the follower's log is durable and matches the leader's.
         through: u64,
     },
-    /// The follower has no such entry `before` the others.
+    /// The follower rejects an append because its log does not contain the preceding entry.
     Parted {
-        /// The index that the leader named.
+        /// The index of the preceding entry, as sent by the leader.
         before: u64,
-        /// Where the logs may agree.
+        /// The latest position at which the two logs may match.
         hint: Position,
     },
-    /// The leader is there.
+    /// The leader's periodic heartbeat.
     Heartbeat {
-        /// What is committed, as far as the follower has it.
+        /// The commit index, capped at the last index that the follower has acknowledged.
         committed: u64,
     },
-    /// So is the follower.
+    /// The follower's response to a heartbeat.
     HeartbeatAnswer,
     /// A candidate asks for a vote.
     VoteRequest {
-        /// What for.
+        /// The kind of election.
         election: Election,
-        /// The last entry of its log.
+        /// The position of the candidate's last entry.
         last: Position,
     },
-    /// The answer.
+    /// The response to a vote request.
     Vote {
-        /// What for; never [`Election::Transfer`].
+        /// The kind of election, never [`ElectionKind::Transfer`].
         election: Election,
-        /// Whether it has the vote.
+        /// Whether the vote is granted.
         is_granted: bool,
     },
-    /// The leader: all that is committed, for who lacks more entries than it still has.
+    /// The leader sends all committed metadata, because it no longer holds the entries that the follower needs.
     Snapshot {
-        /// The last entry in it.
+        /// The position of the last entry included in the snapshot.
         position: Position,
-        /// The bytes of the snapshot's file.
+        /// The snapshot in its on-disk format.
         image: Bytes,
     },
-    /// The leader gives its place to this voter.
+    /// The leader transfers leadership by asking the recipient to start an election immediately.
     TimeoutNow,
 }
 
-/// What a vote is for.
+/// The kind of Raft election that a vote belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Election {
-    /// Whether a candidate would be elected: it changes no term.
+    /// A pre-vote, which tests whether the candidate could win without raising any voter's term.
     Pre,
-    /// For a term.
+    /// A regular election for a new term.
     Term,
-    /// For a term, and the last leader wants it.
+    /// An election for a new term that the previous leader requested.
     Transfer,
 }
 
 impl Message {
-    /// Its bytes.
+    /// Encodes the message in its wire format.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION, self.body.kind()];
@@ -146,10 +147,10 @@ impl Message {
         out
     }
 
-    /// Reads a message; what it carries is whole and can be applied.
+    /// Decodes a message and checks that the entries or snapshot in it can be decoded too.
     ///
     /// # Errors
-    /// Bytes that [`Message::encode`] of this version did not write.
+    /// The bytes are malformed, or have an unknown version or kind.
     pub fn decode(bytes: &[u8]) -> Result<Message, Malformed> {
         let mut r = Reader(bytes);
         let (version, kind) = (r.u8()?, r.u8()?);
@@ -226,7 +227,7 @@ fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    let len = u32::try_from(bytes.len()).expect("nothing in a message is longer than a snapshot");
+    let len = u32::try_from(bytes.len()).expect("no field exceeds the maximum snapshot size");
     out.extend_from_slice(&len.to_be_bytes());
     out.extend_from_slice(bytes);
 }

@@ -1,25 +1,29 @@
-//! The metadata quorum: voters, mostly 1, 3 or 5, that agree on one log of changes (Raft, as KIP-595 has it in Kafka).
+//! The metadata quorum: usually 1, 3 or 5 voters that replicate the metadata log with Raft, like KRaft (KIP-595).
 //!
-//! | file | what it decides |
+//! | File | Responsibility |
 //! |---|---|
-//! | `machine` | who leads, what is committed, what must be durable before which message may leave |
-//! | `store` | the entries that a voter has written, as far as others may ask for them |
-//! | `message` | what voters say to each other, and its bytes |
-//! | `guard` | which messages a voter hears |
+//! | `machine` | Raft without I/O: elections, commits, and the writes that must precede each message |
+//! | `store` | the durable log entries that are cached in memory for followers |
+//! | `message` | Raft messages and their wire format |
+//! | `guard` | validation of incoming messages |
 //! | `election_gate` | which candidates a restarted voter supports |
-//! | `crate_message` | the same messages in the words of the crate `raft` |
-//! | `reconfigure` | from when on other voters count, and what is learnt without a leader |
-//! | `voter` | the machine with its log on a disk, and the image of what is committed |
-//! | `voters` | who may be made a voter, and how a broker becomes one or is none any more |
-//! | `observer` | the same for a broker without a vote, which is told what is committed |
-//! | `member` | whichever of the two a broker is |
+//! | `convert` | conversion to and from the types of the `raft` crate |
+//! | `reconfigure` | joint consensus, and catching up without a leader |
+//! | `voter` | the state machine combined with its on-disk log and the committed metadata image |
+//! | `voter_changes` | voter set changes, promotion of observers and demotion of voters |
+//! | `observer` | a non-voting broker's copy of the committed log |
+//! | `member` | a broker's current role, voter or observer |
 //!
-//! The crate `raft` decides. Three things are kept from it: chance (time-outs follow from voter and term), messages that would
-//! end the process, and bytes from outside. A node that is alone is a quorum of one, by the same code.
+//! The `raft` crate implements the algorithm. This module replaces its random timeouts with a function of voter ID and
+//! term, rejects messages that would make it panic, and decodes all network input for it. A standalone broker runs the
+//! same code as a quorum of one.
 //!
-//! Invariants: one leader a term at most; a term and a vote are durable before anybody is told of them; an entry counts
-//! for this voter once it is durable; only committed entries are applied, in their order; other voters count once that is committed,
-//! and any two majorities that count at a time have a voter in common.
+//! Invariants:
+//! - Each term has at most one leader.
+//! - A term and vote are durable before they are sent to another voter.
+//! - A voter counts towards an entry's majority only once its copy is durable.
+//! - Only committed entries are applied, in log order.
+//! - A voter set takes effect when it is committed, and any two majorities in use at the same time overlap.
 
 mod crate_message;
 mod election_gate;

@@ -1,5 +1,6 @@
-//! [`Observer`]: a broker without a vote. It is told what is committed, and nothing else, so its log is always the beginning of
-//! the quorum's: none of its entries is ever replaced.
+//! [`Observer`]: a non-voting broker's copy of the metadata log.
+//!
+//! An observer receives only committed entries, so its log is always a prefix of the quorum's and is never truncated.
 
 use bytes::Bytes;
 
@@ -12,72 +13,72 @@ use crate::metadata::{
     ballot_name, deleted_topics,
 };
 
-/// Entries that are kept in memory for other observers; who lacks more gets a snapshot.
+/// The maximum number of entries cached for other observers. An observer that lags further receives a snapshot.
 const KEPT_ENTRIES: usize = 256;
 
-/// Committed metadata, on its way to who lacks it.
+/// Committed metadata sent to a broker that is catching up.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Committed {
-    /// Entries, one after the other, behind the last one that is known.
+    /// Consecutive entries that follow the recipient's last known entry.
     Entries(Vec<EncodedEntry>),
-    /// All of it, as the bytes of `meta/snapshot`.
+    /// A full snapshot, in the format of `meta/snapshot`.
     All(Bytes),
 }
 
 impl Committed {
-    /// Everything, for who lacks more than the entries that are kept.
+    /// Encodes `image` as a snapshot, for a broker that needs entries that are no longer cached.
     #[must_use]
     pub fn all(image: &Image) -> Committed {
         Committed::All(encode_snapshot(image).into())
     }
 }
 
-/// Why something committed was not taken. Nothing has changed.
+/// The reason fetched metadata could not be applied. The local metadata is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotTaken {
-    /// It does not follow what is there.
-    #[error("entry {} was told behind entry {}", .got.index, .known.index)]
+    /// The fetched metadata does not continue the local log.
+    #[error("fetched metadata entry {} does not follow local entry {}", .got.index, .known.index)]
     Gap {
-        /// What came.
+        /// The position that was received.
         got: Position,
-        /// The last one that is there.
+        /// The last local position.
         known: Position,
     },
-    /// Its bytes make no sense, or a newer version wrote them.
+    /// An entry is malformed or was written by a newer version.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// As that, of a snapshot.
+    /// The snapshot is malformed or was written by a newer version.
     #[error(transparent)]
     Snapshot(#[from] StorageError),
-    /// The metadata here is not the cluster's.
-    #[error("the metadata of this node is not the cluster's: {0}")]
+    /// A record cannot be applied, so the local metadata has diverged from the cluster's.
+    #[error("this broker's metadata has diverged from the cluster's: {0}")]
     Unfit(#[from] ApplyError),
-    /// It could not be written.
+    /// Writing to the metadata log failed.
     #[error(transparent)]
     Write(#[from] AppendError),
 }
 
-/// The metadata of a broker without a vote, with its disk.
+/// The metadata log and image of a non-voting broker.
 pub struct Observer<D: Disk> {
     pub(super) log: MetadataLog<D>,
-    /// What it voted last, if it ever did: it may have a vote again.
+    /// The last term and vote, retained because the broker may become a voter again.
     pub(super) ballot: Ballot,
     pub(super) image: Image,
-    /// The last entries, up to that of the image.
+    /// The most recent entries, ending at the image's position.
     kept: Vec<EncodedEntry>,
-    /// The entry before them.
+    /// The position immediately before the first cached entry.
     base: Position,
     pub(super) deleted: Vec<TopicId>,
 }
 
 impl<D: Disk> Observer<D> {
-    /// Opens what the disk has: all of it is committed.
+    /// Opens the metadata log and applies every entry, since an observer stores only committed entries.
     ///
     /// # Errors
-    /// The disk's, damage, and the directory of a voter.
+    /// An I/O error occurred, the log is corrupt, or the directory belongs to a voter.
     pub async fn open(disk: D) -> Result<Observer<D>, OpenError> {
-        let (log, found) = MetadataLog::open(disk).await?;
-        let ballot = match found.ballot {
+        let (log, recovered) = MetadataLog::open(disk).await?;
+        let ballot = match recovered.ballot {
             None => return Err(OpenError::NoBallot { file: ballot_name() }),
             Some((_, voters)) if !voters.is_empty() => {
                 let nodes = voters.iter().map(|voter| voter.node.0).collect();
@@ -85,8 +86,8 @@ impl<D: Disk> Observer<D> {
             }
             Some((ballot, _)) => ballot,
         };
-        let (mut image, mut deleted) = (found.image, found.deleted);
-        for entry in &found.entries {
+        let (mut image, mut deleted) = (recovered.image, recovered.deleted);
+        for entry in &recovered.entries {
             let index = entry.position.index;
             let applied = entry.records.iter().try_for_each(|record| image.apply(record));
             applied.map_err(|error| OpenError::Unfit { index, error })?;
@@ -100,7 +101,7 @@ impl<D: Disk> Observer<D> {
         Ok(Observer::over(log, ballot, image, deleted))
     }
 
-    /// One whose log holds what makes this image, and nothing else.
+    /// Creates an observer from a log that ends exactly at `image`.
     pub(super) fn over(
         log: MetadataLog<D>,
         ballot: Ballot,
@@ -110,13 +111,13 @@ impl<D: Disk> Observer<D> {
         Observer { log, ballot, base: image.position(), image, kept: Vec::new(), deleted }
     }
 
-    /// What is committed, as far as this one was told. A restart knows it too.
+    /// The committed metadata received so far, all of which is durable.
     #[must_use]
     pub fn image(&self) -> &Image {
         &self.image
     }
 
-    /// As [`Voter::take_deleted`](super::Voter::take_deleted).
+    /// See [`Voter::take_deleted`](super::Voter::take_deleted).
     pub fn take_deleted(&mut self) -> Vec<TopicId> {
         std::mem::take(&mut self.deleted)
     }
@@ -127,7 +128,7 @@ impl<D: Disk> Observer<D> {
         positions.find(|position| position.index == index).map(|position| position.term)
     }
 
-    /// The entries behind `after`; `None` if not all of them are kept.
+    /// The entries following `after`, or `None` if they are not all cached.
     #[must_use]
     pub fn behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
         let skipped = usize::try_from(after.index.checked_sub(self.base.index)?).ok()?;
@@ -135,16 +136,17 @@ impl<D: Disk> Observer<D> {
         (before == Some(after)).then(|| self.kept[skipped..].to_vec())
     }
 
-    /// Takes what somebody tells of the quorum: durable and applied when this returns.
+    /// Persists and applies committed metadata fetched from another broker.
     ///
     /// # Errors
-    /// See [`NotTaken`]: it is to be told once more.
-    pub async fn take(&mut self, told: Committed) -> Result<(), NotTaken> {
-        match told {
+    /// See [`MetadataCatchUpError`]. The caller should fetch the metadata again.
+    pub async fn take(&mut self, fetched: Committed) -> Result<(), NotTaken> {
+        match fetched {
             Committed::Entries(entries) => self.take_entries(entries).await?,
             Committed::All(bytes) => self.take_all(decode_snapshot(&bytes)?).await?,
         }
-        // Lets a start tell a corrupt last frame from a torn one. A failed write is repeated with the next response.
+        // The stored commit index lets recovery distinguish a corrupt last frame from a torn write. If this write
+        // fails, it is retried with the next response.
         let ballot = Ballot { committed: self.image.position().index, ..self.ballot };
         if ballot != self.ballot && self.log.write_ballot(&ballot, &[]).await.is_ok() {
             self.ballot = ballot;
@@ -173,12 +175,12 @@ impl<D: Disk> Observer<D> {
             bytes += entry.records.len();
             bytes <= KEPT_BYTES_MAX
         });
-        let stay =
+        let retained =
             fit.count().min(if self.kept.len() > KEPT_ENTRIES { KEPT_ENTRIES / 2 } else { KEPT_ENTRIES });
-        if stay < self.kept.len() {
-            let gone = self.kept.len() - stay;
-            self.base = self.kept[gone - 1].position;
-            self.kept.drain(..gone);
+        if retained < self.kept.len() {
+            let evicted = self.kept.len() - retained;
+            self.base = self.kept[evicted - 1].position;
+            self.kept.drain(..evicted);
         }
         Ok(())
     }

@@ -1,13 +1,15 @@
-//! Other voters, as the machine sees it (Raft's joint consensus), and what a voter learns that is left without a leader.
+//! Voter set changes in the state machine (Raft's joint consensus), and catching up without a leader.
 //!
-//! | entry | counts for a decision, once a voter knows that the entry is committed |
+//! A change consists of two entries. Each takes effect on a voter once that voter knows it is committed.
+//!
+//! | Entry | Required for elections and commits afterwards |
 //! |---|---|
-//! | a change begins | a majority of the voters before, and one of those that are to vote |
-//! | it ends | a majority of the new ones |
+//! | enter joint consensus | a majority of the old voters and a majority of the new voters |
+//! | leave joint consensus | a majority of the new voters |
 //!
-//! A leader proposes the next such entry only when the last one is committed, and says so with it. So whoever has an entry knows that
-//! those before it count, and any two majorities that voters may go by at a time have somebody in common. That holds after a restart
-//! too: see [`Voter::open`](super::Voter::open).
+//! The leader proposes such an entry only after the previous one is committed, and sends its commit index with it. A
+//! voter that has one therefore knows that all earlier ones are in effect, so any two majorities in use at the same
+//! time overlap. [`Voter::open`](super::Voter::open) preserves this across restarts.
 
 use raft::StateRole;
 use raft::eraftpb::{
@@ -20,15 +22,15 @@ use crate::base::{Bug, planted};
 use crate::metadata::{EncodedEntry, MetadataRecord, Position, encode_records};
 
 impl Machine {
-    /// Proposes other voters, by a record that stands alone in its entry. No other such entry may be on its way. `None` where this
-    /// voter does not lead, or gives its place to another.
+    /// Proposes a voter set record as an entry of its own. No other such entry may be in flight. Returns `None` if this
+    /// voter is not the leader or is transferring leadership.
     #[must_use]
     pub fn propose_voters(&mut self, record: &MetadataRecord) -> Option<Position> {
         let raft = &mut self.raw.raft;
         if raft.state != StateRole::Leader || raft.lead_transferee.is_some() {
             return None;
         }
-        // Asked in the usual way, the crate would look for bytes of its own in it.
+        // Append directly, because the `raft` crate's proposal path would parse the data as its own protobuf type.
         let (entry_type, data) = (EntryType::EntryConfChangeV2, encode_records(std::slice::from_ref(record)));
         if !raft.append_entry(&mut [Entry { entry_type, data, ..Entry::default() }]) {
             return None;
@@ -37,8 +39,8 @@ impl Machine {
         Some(Position { index: raft.raft_log.last_index(), term: raft.term })
     }
 
-    /// What is [applied](Machine::applied) now names other voters than what was before: they count from here on. Called for each
-    /// such entry.
+    /// Switches Raft to the voter set of the [applied image](RaftMachine::set_applied). Call it after each entry that
+    /// changes the voter set.
     pub fn change_voters(&mut self) {
         let raft = &mut self.raw.raft;
         let next = raft.store().voters_of(raft.store().applied());
@@ -50,7 +52,7 @@ impl Machine {
         };
         if next.voters_outgoing.is_empty() {
             if !planted(Bug::ChangeVotersAtOnce) {
-                raft.apply_conf_change(&ConfChangeV2::default()).expect("a change ends that has begun");
+                raft.apply_conf_change(&ConfChangeV2::default()).expect("the quorum is in joint consensus");
             }
             for id in outgoing.iter().filter(|id| planted(Bug::CountRemovedVoter) && !before.contains(id)) {
                 let changes = vec![change(id, ConfChangeType::AddNode)].into();
@@ -63,25 +65,28 @@ impl Machine {
             let changes = changes.chain(removed.map(|id| change(id, ConfChangeType::RemoveNode)));
             let mut begin = ConfChangeV2 { changes: changes.collect(), ..ConfChangeV2::default() };
             begin.set_transition(ConfChangeTransition::Explicit);
-            raft.apply_conf_change(&begin).expect("a change begins where none is on its way");
+            raft.apply_conf_change(&begin).expect("no other voter set change is in progress");
             if planted(Bug::ChangeVotersAtOnce) {
-                raft.apply_conf_change(&ConfChangeV2::default()).expect("it has begun");
+                raft.apply_conf_change(&ConfChangeV2::default()).expect("joint consensus was just entered");
             }
             if planted(Bug::CountEmptyVoter) {
                 let end = raft.raft_log.last_index();
-                added.for_each(|id| raft.mut_prs().get_mut(*id).expect("it was added").matched = end + 1);
+                added.for_each(|id| {
+                    raft.mut_prs().get_mut(*id).expect("the voter was just added").matched = end + 1
+                });
             }
         }
         if raft.state == StateRole::Leader && !raft.promotable() {
-            // It has led to its end what somebody else had begun.
+            // This leader has committed its own removal, which an earlier leader started.
             raft.become_follower(raft.term, 0);
         }
         if self.is_alone() && !self.is_leader() {
-            self.raw.campaign().expect("nobody else is asked");
+            self.raw.campaign().expect("a sole voter can always start an election");
         }
     }
 
-    /// Takes committed entries from somebody who does not lead; false if they do not go on from what is committed here.
+    /// Appends committed entries fetched from a broker other than the leader. Returns false if they do not continue the
+    /// locally committed log.
     pub fn learn(&mut self, entries: &[EncodedEntry]) -> bool {
         let raft = &mut self.raw.raft;
         let (first, committed) = (raft.raft_log.first_index(), raft.raft_log.committed);
@@ -107,13 +112,14 @@ impl Machine {
         raft.raft_log.maybe_append(committed, term, last.index, &new).is_some()
     }
 
-    /// Whether it has an entry, and all before it. If so, they are committed: somebody who does not lead says that.
+    /// Advances the commit index to a position that another broker reports as committed. Returns false if the local log
+    /// does not contain that position.
     pub fn learn_through(&mut self, Position { index, term }: Position) -> bool {
         let log = &mut self.raw.raft.raft_log;
-        let is_there = log.match_term(index, term);
-        if is_there {
+        let is_in_log = log.match_term(index, term);
+        if is_in_log {
             log.commit_to(index);
         }
-        is_there
+        is_in_log
     }
 }

@@ -1,4 +1,4 @@
-//! What this voter has durably: the crate's way to its log.
+//! An in-memory copy of a voter's durable state, through which the `raft` crate reads the log.
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -7,24 +7,24 @@ use crate::base::{Site, buggify};
 use crate::metadata::storage::{FRAME_BYTES_MAX, encode_snapshot};
 use crate::metadata::{Image, Position, ReplicaKey};
 
-/// Entries that are applied stay in memory for followers that lack them, up to so many …
+/// Applied entries stay cached for lagging followers until the cache exceeds this many entries.
 const KEPT_ENTRIES_MAX: usize = 4096;
 
-/// … and so many bytes. Who lacks more gets a snapshot, so the half that stays must hold the largest entry: nobody without a vote
-/// has that before it is applied here.
+/// The size limit of the entry cache. A broker that needs evicted entries receives a snapshot. Eviction keeps half of
+/// this size, which must hold the largest entry, because observers can fetch an entry only after it is applied.
 pub(super) const KEPT_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 
-/// Term, vote, and the written entries behind `base`.
+/// A voter's term, vote and durable entries after `base`.
 #[derive(Default)]
 pub(super) struct Store {
     pub(super) hard: HardState,
-    /// The voters of the founding, which count as long as the metadata name no others.
+    /// The bootstrap voters, which apply until the metadata contains a voter set.
     founders: ConfState,
-    /// The entry before the first.
+    /// The position immediately before the first of `entries`.
     base: Position,
     entries: Vec<Entry>,
     bytes: usize,
-    /// What is applied: a snapshot for who lacks more than `entries`.
+    /// The applied metadata, sent as a snapshot to followers that need evicted entries.
     applied: Image,
 }
 
@@ -34,7 +34,7 @@ impl Store {
         Store { hard, founders, base, entries, bytes, applied: Image::default() }
     }
 
-    /// Who votes by what is committed in an image.
+    /// The voter set in `image`, or the bootstrap voters if it has none.
     pub(super) fn voters_of(&self, image: &Image) -> ConfState {
         let ids = |keys: &[ReplicaKey]| keys.iter().map(|key| key.voter().0).collect();
         image.voters().map_or_else(
@@ -52,58 +52,63 @@ impl Store {
         self.base.index + self.entries.len() as u64
     }
 
-    /// What is applied.
+    /// The metadata image as of the last applied entry.
     pub(super) fn applied(&self) -> &Image {
         &self.applied
     }
 
-    /// The entries behind an index.
+    /// The cached entries after `index`.
     pub(super) fn behind(&self, index: u64) -> &[Entry] {
         let skipped = usize::try_from(index.saturating_sub(self.base.index)).unwrap_or(usize::MAX);
         self.entries.get(skipped..).unwrap_or_default()
     }
 
-    /// Takes entries that are written, in the place of those at their indexes and behind.
+    /// Adds entries that have become durable, replacing any at the same or higher indexes.
     ///
     /// # Panics
-    /// If they leave a gap.
+    /// If the entries would leave a gap in the log.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         let kept = first.index.checked_sub(self.base.index + 1).expect("an applied entry is never replaced");
-        assert!(kept <= self.entries.len() as u64, "entry {} behind entry {}", first.index, self.end());
+        assert!(
+            kept <= self.entries.len() as u64,
+            "entry {} leaves a gap after entry {}",
+            first.index,
+            self.end()
+        );
         self.entries.truncate(kept as usize);
         self.entries.extend_from_slice(entries);
         self.bytes = self.entries.iter().map(|entry| entry.data.len()).sum();
     }
 
-    /// Begins anew behind a snapshot.
+    /// Discards all entries and continues the log from a snapshot.
     pub(super) fn restart_behind(&mut self, applied: Image) {
         (self.base, self.bytes) = (applied.position(), 0);
         self.entries.clear();
         self.applied = applied;
     }
 
-    /// Takes note of what is applied, and forgets entries that are.
+    /// Records the applied image, and evicts applied entries if the cache exceeds its limits.
     pub(super) fn apply(&mut self, image: Image) {
         let applied = image.position().index.saturating_sub(self.base.index) as usize;
         self.applied = image;
-        let forgets_all = buggify(Site::ForgetEntries);
-        if self.entries.len() <= KEPT_ENTRIES_MAX && self.bytes <= KEPT_BYTES_MAX && !forgets_all {
+        let evicts_all = buggify(Site::ForgetEntries);
+        if self.entries.len() <= KEPT_ENTRIES_MAX && self.bytes <= KEPT_BYTES_MAX && !evicts_all {
             return;
         }
-        // Half of it at once: seldom, and then the rest moves once.
-        let (mut gone, mut bytes) = (0, 0);
-        let is_much = |entries, bytes| entries > KEPT_ENTRIES_MAX / 2 || bytes > KEPT_BYTES_MAX / 2;
-        while gone < applied.min(self.entries.len())
-            && (forgets_all || is_much(self.entries.len() - gone, self.bytes - bytes))
+        // Evict down to half of the limits, so that the remaining entries are rarely shifted.
+        let (mut evicted, mut bytes) = (0, 0);
+        let exceeds_half = |entries, bytes| entries > KEPT_ENTRIES_MAX / 2 || bytes > KEPT_BYTES_MAX / 2;
+        while evicted < applied.min(self.entries.len())
+            && (evicts_all || exceeds_half(self.entries.len() - evicted, self.bytes - bytes))
         {
-            bytes += self.entries[gone].data.len();
-            gone += 1;
+            bytes += self.entries[evicted].data.len();
+            evicted += 1;
         }
-        if let Some(last) = gone.checked_sub(1).map(|last| &self.entries[last]) {
+        if let Some(last) = evicted.checked_sub(1).map(|last| &self.entries[last]) {
             self.base = Position { index: last.index, term: last.term };
         }
-        self.entries.drain(..gone);
+        self.entries.drain(..evicted);
         self.bytes -= bytes;
     }
 }
@@ -125,7 +130,7 @@ impl Storage for Store {
         }
         let wanted = self.behind(low - 1).iter().take((high - low) as usize);
         let (max, mut size) = (max_size.into().unwrap_or(u64::MAX), 0);
-        // One at least, however large.
+        // Always return the first entry, even if it exceeds the size limit.
         let fit = wanted.take_while(|entry| {
             let first = size == 0;
             size += 1 + entry.data.len() as u64;
@@ -138,10 +143,10 @@ impl Storage for Store {
         if index == self.base.index {
             return Ok(self.base.term);
         }
-        let Some(behind) = index.checked_sub(self.base.index + 1) else {
+        let Some(slot) = index.checked_sub(self.base.index + 1) else {
             return Err(StorageError::Compacted.into());
         };
-        let entry = self.entries.get(behind as usize).ok_or(StorageError::Unavailable)?;
+        let entry = self.entries.get(slot as usize).ok_or(StorageError::Unavailable)?;
         Ok(entry.term)
     }
 

@@ -1,4 +1,4 @@
-//! The machine by itself: what it asks for, and what it refuses to hear. What comes of several is a test of the simulator's.
+//! Unit tests of the Raft state machine's outputs and message validation. The simulator tests whole quorums.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -28,57 +28,57 @@ fn position(index: u64, term: u64) -> Position {
     Position { index, term }
 }
 
-/// Does all work at once: what is said and what is committed.
-fn settle(machine: &mut Machine) -> (Vec<Message>, Vec<EncodedEntry>) {
-    let (mut said, mut committed) = (Vec::new(), Vec::new());
+/// Completes all pending work and returns the sent messages and committed entries.
+fn process_ready(machine: &mut Machine) -> (Vec<Message>, Vec<EncodedEntry>) {
+    let (mut sent, mut committed) = (Vec::new(), Vec::new());
     while let Some(work) = machine.work() {
-        said.extend(work.messages);
-        said.extend(work.answers);
+        sent.extend(work.messages);
+        sent.extend(work.answers);
         committed.extend(machine.stored());
     }
-    (said, committed)
+    (sent, committed)
 }
 
-/// Lets a voter's time pass until it asks for votes.
-fn until_it_asks(machine: &mut Machine) -> Vec<Message> {
+/// Advances time until the voter sends messages, and returns them.
+fn tick_until_messages(machine: &mut Machine) -> Vec<Message> {
     for tick in 0..100 {
         machine.tick(Instant(tick * 50_000_000));
-        let (said, _) = settle(machine);
-        if !said.is_empty() {
-            return said;
+        let (sent, _) = process_ready(machine);
+        if !sent.is_empty() {
+            return sent;
         }
     }
-    panic!("it never asks");
+    panic!("the voter sent no message within 100 ticks");
 }
 
 #[test]
-fn who_is_alone_leads_at_once_and_writes_no_vote() {
+fn a_sole_voter_leads_immediately_without_writing_a_ballot() {
     let mut alone = machine(1, &THREE[..1]);
     assert!(alone.is_leader() && alone.due().is_none());
     let change = change("a");
     assert_eq!(alone.propose(&change), Some(position(2, 1)));
-    let work = alone.work().expect("its first entry and the change");
+    let work = alone.work().expect("the empty first entry and the proposal are pending");
     assert_eq!((work.ballot, work.messages, work.answers), (None, vec![], vec![]));
     assert_eq!(work.entries.iter().map(|e| e.position).collect::<Vec<_>>(), [position(1, 1), position(2, 1)]);
     let committed = alone.stored();
-    assert_eq!(committed, work.entries, "what it has written is committed");
+    assert_eq!(committed, work.entries, "a sole voter commits every entry it writes");
     assert_eq!(committed[1].decode().unwrap().records, change);
     assert!(alone.work().is_none());
 }
 
 #[test]
-fn what_was_not_written_is_forgotten_and_its_place_taken_in_a_later_term() {
+fn an_unwritten_entry_is_replaced_in_a_later_term() {
     let mut alone = machine(1, &THREE[..1]);
     assert_eq!(alone.propose(&change("a")), Some(position(2, 1)));
-    alone.work().expect("work that fails");
+    alone.work().expect("a write is pending");
     alone.restart();
     assert_eq!(alone.propose(&change("b")), Some(position(2, 2)));
-    let (_, committed) = settle(&mut alone);
+    let (_, committed) = process_ready(&mut alone);
     assert_eq!(committed[1].decode().unwrap().records, change("b"));
 }
 
 #[test]
-fn a_vote_is_written_before_it_is_given() {
+fn a_vote_is_persisted_before_it_is_sent() {
     let mut voter = machine(2, &THREE);
     let (from, to, last) = (VoterId(1), VoterId(2), position(0, 0));
     voter
@@ -92,9 +92,9 @@ fn a_vote_is_written_before_it_is_given() {
 }
 
 #[test]
-fn a_voter_vouches_for_no_entry_that_another_one_is_about_to_replace() {
+fn the_stored_commit_index_excludes_an_entry_that_is_being_replaced() {
     let mut voter = machine(2, &THREE);
-    let mut hears = |from: u64, term, committed| {
+    let mut deliver = |from: u64, term, committed| {
         let entry = EncodedEntry { position: position(1, term), records: encode_records(&change("x")) };
         let body = Body::Append { before: position(0, 0), committed, entries: vec![entry] };
         voter.step(Message { from: VoterId(from), to: VoterId(2), term, body }).unwrap();
@@ -103,31 +103,31 @@ fn a_voter_vouches_for_no_entry_that_another_one_is_about_to_replace() {
         voter.stored();
         written
     };
-    assert_eq!(hears(1, 1, 0), (0, 1));
-    // The ballot is written first, and the process may end before the entry is.
-    assert_eq!(hears(3, 2, 1), (0, 1));
+    assert_eq!(deliver(1, 1, 0), (0, 1));
+    // The ballot is written first, and the process may crash before the entry is written.
+    assert_eq!(deliver(3, 2, 1), (0, 1));
 }
 
 #[test]
-fn three_voters_elect_a_leader_and_commit_what_two_of_them_have() {
+fn two_of_three_voters_elect_a_leader_and_commit() {
     let mut voters = THREE.map(|id| machine(id.0, &THREE));
-    let mut under_way = until_it_asks(&mut voters[0]);
+    let mut in_flight = tick_until_messages(&mut voters[0]);
     let mut committed = [0, 0, 0];
-    let mut asked = false;
-    while let Some(message) = (!under_way.is_empty()).then(|| under_way.remove(0)) {
-        // The third one is gone.
+    let mut has_proposed = false;
+    while let Some(message) = (!in_flight.is_empty()).then(|| in_flight.remove(0)) {
+        // Voter 3 is down.
         if message.to == VoterId(3) {
             continue;
         }
         let to = message.to.0 as usize - 1;
         voters[to].step(message).unwrap();
-        if voters[0].is_leader() && !std::mem::replace(&mut asked, true) {
+        if voters[0].is_leader() && !std::mem::replace(&mut has_proposed, true) {
             assert_eq!(voters[0].propose(&change("a")), Some(position(2, 1)));
-            assert_eq!(voters[1].propose(&change("b")), None, "it does not lead");
+            assert_eq!(voters[1].propose(&change("b")), None, "a follower rejects proposals");
         }
-        let (said, news) = settle(&mut voters[to]);
-        under_way.extend(said);
-        committed[to] += news.len();
+        let (sent, entries) = process_ready(&mut voters[to]);
+        in_flight.extend(sent);
+        committed[to] += entries.len();
     }
     assert_eq!(committed, [2, 2, 0]);
     let status = voters[0].status();
@@ -136,77 +136,77 @@ fn three_voters_elect_a_leader_and_commit_what_two_of_them_have() {
 }
 
 #[test]
-fn a_voter_whose_answer_to_a_snapshot_is_lost_hears_what_comes_next() {
+fn replication_resumes_after_a_lost_snapshot_response() {
     let base = position(5, 1);
     let mut applied = Image::default();
     applied.advance(base);
-    let informed = |id| {
+    let caught_up = |id| {
         let (voters, applied) = (THREE.to_vec(), applied.clone());
         let ballot = Ballot { term: 1, vote: None, committed: base.index };
         Machine::new(Start { id: VoterId(id), voters, ballot, base, entries: Vec::new(), applied })
     };
-    // The third has nothing, and the others have no entry that it lacks.
-    let mut voters = [informed(1), informed(2), machine(3, &THREE)];
+    // Voter 3 is empty and the others have no cached entries, so it needs a snapshot.
+    let mut voters = [caught_up(1), caught_up(2), machine(3, &THREE)];
     let mut lost = 0;
     for tick in 0..200 {
         voters.iter_mut().for_each(|voter| voter.tick(Instant(tick * 50_000_000)));
         loop {
-            let said: Vec<Message> = voters.iter_mut().flat_map(|voter| settle(voter).0).collect();
-            if said.is_empty() {
+            let sent: Vec<Message> = voters.iter_mut().flat_map(|voter| process_ready(voter).0).collect();
+            if sent.is_empty() {
                 break;
             }
-            for message in said {
-                let is_answer = message.from == VoterId(3) && matches!(message.body, Body::Appended { .. });
-                if is_answer && lost == 0 {
+            for message in sent {
+                let is_response = message.from == VoterId(3) && matches!(message.body, Body::Appended { .. });
+                if is_response && lost == 0 {
                     lost += 1;
                     continue;
                 }
-                voters[message.to.0 as usize - 1].step(message).expect("it is heard");
+                voters[message.to.0 as usize - 1].step(message).expect("the message is accepted");
             }
         }
     }
     assert_eq!(lost, 1);
-    let leader = voters.iter().find(|voter| voter.is_leader()).expect("one leads");
+    let leader = voters.iter().find(|voter| voter.is_leader()).expect("a leader was elected");
     let ends: Vec<u64> = leader.status().voters.iter().map(|voter| voter.end).collect();
     assert!(ends[0] > base.index && ends.iter().all(|end| *end == ends[0]), "{ends:?}");
 }
 
 #[test]
-fn messages_that_would_end_the_process_are_refused() {
+fn messages_that_would_make_raft_panic_are_rejected() {
     let mut voter = machine(2, &THREE);
-    let mut hears = |from: u64, to: u64, term, body| {
+    let mut deliver = |from: u64, to: u64, term, body| {
         voter.step(Message { from: VoterId(from), to: VoterId(to), term, body })
     };
     let entry = |index, term| EncodedEntry { position: position(index, term), records: encode_records(&[]) };
     let append = |before, entries| Body::Append { before, committed: 9, entries };
     let heartbeat = |committed| Body::Heartbeat { committed };
-    assert_eq!(hears(1, 2, 1, heartbeat(7)), Err(Refused::Lost { committed: 7, end: 0 }));
-    assert!(matches!(hears(2, 2, 1, heartbeat(0)), Err(Refused::Misdirected { .. })));
-    assert!(matches!(hears(1, 3, 1, heartbeat(0)), Err(Refused::Misdirected { .. })));
-    let nonsense = Err(Refused::Nonsense { from: VoterId(1) });
-    assert_eq!(hears(1, 2, 0, heartbeat(0)), nonsense, "no voter speaks before the first term");
-    assert_eq!(hears(1, 2, u64::MAX, heartbeat(0)), nonsense);
-    assert_eq!(hears(1, 2, 1, append(position(5, 0), vec![entry(6, 1)])), nonsense);
-    assert_eq!(hears(1, 2, 1, append(position(0, 0), vec![entry(2, 1)])), nonsense);
-    assert_eq!(hears(1, 2, 1, append(position(0, 0), vec![entry(1, 2)])), nonsense);
+    assert_eq!(deliver(1, 2, 1, heartbeat(7)), Err(Refused::Lost { committed: 7, end: 0 }));
+    assert!(matches!(deliver(2, 2, 1, heartbeat(0)), Err(Refused::Misdirected { .. })));
+    assert!(matches!(deliver(1, 3, 1, heartbeat(0)), Err(Refused::Misdirected { .. })));
+    let invalid = Err(Refused::Nonsense { from: VoterId(1) });
+    assert_eq!(deliver(1, 2, 0, heartbeat(0)), invalid, "term 0 is invalid");
+    assert_eq!(deliver(1, 2, u64::MAX, heartbeat(0)), invalid);
+    assert_eq!(deliver(1, 2, 1, append(position(5, 0), vec![entry(6, 1)])), invalid);
+    assert_eq!(deliver(1, 2, 1, append(position(0, 0), vec![entry(2, 1)])), invalid);
+    assert_eq!(deliver(1, 2, 1, append(position(0, 0), vec![entry(1, 2)])), invalid);
     let vote = Body::Vote { election: Election::Term, is_granted: true };
-    assert_eq!(hears(9, 2, 1, vote), Err(Refused::Stranger { from: VoterId(9) }));
-    assert_eq!(hears(1, 2, 1, append(position(0, 0), vec![entry(1, 1)])), Ok(()));
+    assert_eq!(deliver(9, 2, 1, vote), Err(Refused::Stranger { from: VoterId(9) }));
+    assert_eq!(deliver(1, 2, 1, append(position(0, 0), vec![entry(1, 1)])), Ok(()));
 }
 
 #[test]
-fn who_has_a_snapshot_to_write_stands_for_nothing() {
+fn a_voter_with_an_unwritten_snapshot_starts_no_election() {
     let mut voter = machine(2, &THREE);
     let mut image = Image::default();
     image.advance(position(5, 1));
-    let mut hears = |body| voter.step(Message { from: VoterId(1), to: VoterId(2), term: 3, body });
+    let mut deliver = |body| voter.step(Message { from: VoterId(1), to: VoterId(2), term: 3, body });
     let snapshot = Body::Snapshot { position: position(5, 1), image: encode_snapshot(&image).into() };
-    assert_eq!(hears(snapshot), Ok(()));
-    assert_eq!(hears(Body::TimeoutNow), Err(Refused::Busy));
+    assert_eq!(deliver(snapshot), Ok(()));
+    assert_eq!(deliver(Body::TimeoutNow), Err(Refused::Busy));
     let mut role_after = |ticks: std::ops::Range<u64>| {
         ticks.for_each(|tick| voter.tick(Instant(tick * 50_000_000)));
         let role = voter.status().role;
-        settle(&mut voter);
+        process_ready(&mut voter);
         role
     };
     assert_eq!([role_after(0..100), role_after(100..200)], [Role::Follower, Role::Candidate]);
@@ -251,23 +251,23 @@ fn bodies() -> impl Strategy<Value = Body> {
 
 #[derive(Clone, Debug)]
 enum Event {
-    Heard(Message),
+    Received(Message),
     Ticks(u64),
     Proposed,
-    Settled,
+    Processed,
     Failed,
     Disconnected(VoterId),
 }
 
 fn events() -> impl Strategy<Value = Event> {
     let message = (0..5u64, numbers(), bodies()).prop_map(|(from, term, body)| {
-        Event::Heard(Message { from: VoterId(from), to: VoterId(2), term, body })
+        Event::Received(Message { from: VoterId(from), to: VoterId(2), term, body })
     });
     prop_oneof![
         12 => message,
         3 => (1..15u64).prop_map(Event::Ticks),
         1 => Just(Event::Proposed),
-        6 => Just(Event::Settled),
+        6 => Just(Event::Processed),
         1 => Just(Event::Failed),
         1 => (1..4u64).prop_map(|id| Event::Disconnected(VoterId(id))),
     ]
@@ -276,14 +276,14 @@ fn events() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(3_000) })]
 
-    /// Whatever others say, in whatever order: no message ends the process.
+    /// No sequence of messages makes the state machine panic.
     #[test]
-    fn no_message_ends_the_process(events in vec(events(), 1..60), alone in 0..20u8) {
+    fn no_message_causes_a_panic(events in vec(events(), 1..60), alone in 0..20u8) {
         let voters = if alone == 0 { &THREE[1..2] } else { &THREE[..] };
         let (mut machine, mut now) = (machine(2, voters), 0);
         for event in events {
             match event {
-                Event::Heard(message) => {
+                Event::Received(message) => {
                     prop_assert_eq!(Message::decode(&message.encode()), Ok(message.clone()));
                     let _ = machine.step(message);
                 }
@@ -294,7 +294,7 @@ proptest! {
                     }
                 }
                 Event::Proposed => drop(machine.propose(&change("y"))),
-                Event::Settled => drop(settle(&mut machine)),
+                Event::Processed => drop(process_ready(&mut machine)),
                 Event::Failed => {
                     if machine.work().is_some() {
                         machine.restart();
@@ -306,11 +306,11 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_no_message_are_refused_in_peace(body in bodies(), cut in any::<prop::sample::Index>()) {
+    fn truncated_or_padded_messages_are_rejected(body in bodies(), length in any::<prop::sample::Index>()) {
         let message = Message { from: VoterId(1), to: VoterId(2), term: 3, body };
         let bytes = message.encode();
         let longer = [bytes.as_slice(), &[0]].concat();
-        prop_assert!(Message::decode(&bytes[..cut.index(bytes.len())]).is_err());
+        prop_assert!(Message::decode(&bytes[..length.index(bytes.len())]).is_err());
         prop_assert!(Message::decode(&longer).is_err());
     }
 }
@@ -321,7 +321,7 @@ fn exchange(voters: &mut [Machine; 2], mut messages: Vec<Message>) {
         for message in std::mem::take(&mut messages) {
             if let Some(voter) = voters.get_mut(message.to.0 as usize - 1) {
                 assert!(matches!(voter.step(message), Ok(()) | Err(Refused::Lost { .. })));
-                messages.extend(settle(voter).0);
+                messages.extend(process_ready(voter).0);
             }
         }
     }
@@ -330,11 +330,11 @@ fn exchange(voters: &mut [Machine; 2], mut messages: Vec<Message>) {
 #[test]
 fn a_leader_resends_entries_that_a_rolled_back_follower_had_acknowledged() {
     let mut voters = [machine(1, &THREE), machine(2, &THREE)];
-    let requests = until_it_asks(&mut voters[0]);
+    let requests = tick_until_messages(&mut voters[0]);
     exchange(&mut voters, requests);
     assert_eq!(voters[1].last(), position(1, 1));
     voters[1] = machine(2, &THREE);
-    let heartbeats = until_it_asks(&mut voters[0]);
+    let heartbeats = tick_until_messages(&mut voters[0]);
     exchange(&mut voters, heartbeats);
     assert_eq!(voters[1].last(), position(1, 1));
 }
@@ -350,15 +350,15 @@ fn first_entry(term: u64, committed: u64) -> Message {
 fn a_heartbeat_does_not_commit_an_entry_that_a_rolled_back_follower_got_from_another_leader() {
     let mut voter = machine(2, &THREE);
     voter.step(first_entry(1, 0)).unwrap();
-    settle(&mut voter);
+    process_ready(&mut voter);
     voter.step(Message { body: Body::Heartbeat { committed: 1 }, ..first_entry(3, 0) }).unwrap();
-    assert_eq!(settle(&mut voter).1, []);
+    assert_eq!(process_ready(&mut voter).1, []);
 }
 
 #[test]
 fn a_rolled_back_leader_gets_no_acknowledgement_for_an_entry_that_contradicts_a_committed_one() {
     let mut voter = machine(2, &THREE);
     voter.step(first_entry(1, 1)).unwrap();
-    settle(&mut voter);
+    process_ready(&mut voter);
     assert_eq!(voter.step(first_entry(3, 0)), Err(Refused::Diverged { index: 1 }));
 }

@@ -1,4 +1,4 @@
-//! [`Voter`]: the machine, its log on a disk, and the image of what is committed.
+//! [`Voter`]: the Raft state machine combined with its on-disk log and the committed metadata image.
 
 use std::collections::VecDeque;
 
@@ -13,66 +13,67 @@ use crate::metadata::{
     Position, ReplicaKey, VOTERS_MAX, VoterSet, ballot_name, deleted_topics, encode_records,
 };
 
-/// What a frame needs beside a change: its header, and the positions of the change and of the leader's first entry.
+/// Bytes reserved in a log frame for its header, the proposed entry's position and a new leader's empty first entry.
 const FRAME_ROOM: usize = 256;
 
-/// An entry that this voter has proposed, and the image that the log makes with it.
+/// An uncommitted entry that this voter proposed, with the image that results from applying the log through it.
 struct Planned {
     position: Position,
     image: Image,
 }
 
-/// What became of a change that this voter has proposed.
+/// The outcome of a metadata change that this voter proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It is committed.
+    /// The change is committed.
     Made,
-    /// It never will be.
+    /// The change will never be committed.
     Void,
-    /// This voter cannot tell.
+    /// This voter cannot determine whether the change was or will be committed.
     InDoubt,
 }
 
-/// Why the voters stay as they are.
+/// The reason a voter set change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotChanged {
-    /// Another one has to be asked.
-    #[error("this node does not lead the metadata quorum")]
+    /// The request must go to the active controller.
+    #[error("this broker is not the active controller")]
     NotLeader,
-    /// It is over soon, or a majority is out of reach.
-    #[error("another change of the voters is on its way")]
+    /// An earlier change is in progress. It completes soon unless a majority is unreachable.
+    #[error("another voter set change is in progress; retry when it completes")]
     Underway,
-    /// It has given its place away, and who leads next can be asked.
-    #[error("the leader of the metadata quorum was to go, and gives its place to another voter first")]
+    /// The change removes the leader, which has started a leadership transfer. Retry on the next leader.
+    #[error(
+        "the active controller is transferring leadership before it can be removed as a voter; retry shortly"
+    )]
     Leads,
-    /// Nobody, too many, or a broker that is named twice.
-    #[error("a metadata quorum has 1 to {VOTERS_MAX} voters, each on a broker of its own")]
+    /// The voter set is empty, is too large, or lists a broker twice.
+    #[error("the metadata quorum must have 1 to {VOTERS_MAX} voters, each on a different broker")]
     Unfit,
 }
 
-/// One voter of the metadata quorum, with its disk. Whoever holds it gives it time and messages, and lets it do its work after
-/// each ([`Voter::settle`]).
+/// A voter of the metadata quorum, with its log. Call [`Voter::process_ready`] after each tick, message or proposal.
 pub struct Voter<D: Disk> {
     pub(super) own: ReplicaKey,
     pub(super) machine: Machine,
     pub(super) log: MetadataLog<D>,
-    /// Who votes as long as the metadata do not say it.
+    /// The bootstrap voters, which apply until the metadata contains a voter set.
     pub(super) founders: Vec<ReplicaKey>,
-    /// Who has a vote now.
+    /// The current voters, including outgoing ones.
     voters: Vec<ReplicaKey>,
-    /// Whether a restart takes this voter for alone, by the file beside the log.
+    /// Whether the ballot file makes this broker the sole voter after a restart.
     pub(super) is_written_alone: bool,
     pub(super) image: Image,
-    /// As much of it as a restart would know to be committed.
+    /// The latest image that would still be known as committed after a restart.
     pub(super) certain: Image,
-    /// In their order, behind `image`.
+    /// This voter's proposals that follow `image`, in log order.
     planned: VecDeque<Planned>,
-    /// Of changes that are planned no more.
+    /// Outcomes of finished proposals that the caller has not taken yet.
     outcomes: Vec<(Position, Outcome)>,
     pub(super) deleted: Vec<TopicId>,
 }
 
-/// A machine over what is durable: the entries behind a position, and what of them is applied.
+/// Creates a Raft state machine from the durable entries after `base` and the image applied so far.
 pub(super) fn start(
     own: ReplicaKey,
     founders: &[ReplicaKey],
@@ -85,59 +86,59 @@ pub(super) fn start(
 }
 
 impl<D: Disk> Voter<D> {
-    /// Opens what the disk has. `voters` are those that its file names, `own` among them, or those that found the quorum. The image
-    /// holds what is known to be committed: all that there is, if the voter is alone.
+    /// Opens the metadata log. `voters` comes from the ballot file or from bootstrap, and includes `own`. The image
+    /// covers the entries known to be committed, which for a sole voter is the whole log.
     ///
-    /// Other voters count once a voter knows that they are committed, and no majority of an older set may do without it. So a start
-    /// goes by every change but the last in the log, whatever else it knows: who proposed the last one has said that those before
-    /// it are committed.
+    /// A restarted voter must not fall back to a voter set so old that its majorities no longer overlap with current
+    /// ones. It therefore applies every voter set change in the log except the last, even beyond the stored commit
+    /// index. This is safe because a leader proposes a change only after the previous one is committed.
     ///
     /// # Errors
-    /// The disk's, damage, and a directory of another quorum: nothing is guessed.
+    /// An I/O error occurred, the log is corrupt, or the directory belongs to a different quorum.
     pub async fn open(disk: D, own: ReplicaKey, voters: &[ReplicaKey]) -> Result<Voter<D>, OpenError> {
         let mut voters = voters.to_vec();
         voters.sort_unstable();
-        let (log, found) = MetadataLog::open(disk).await?;
-        let base = found.image.position();
-        let last = found.entries.last().map_or(base, |entry| entry.position);
+        let (log, recovered) = MetadataLog::open(disk).await?;
+        let base = recovered.image.position();
+        let last = recovered.entries.last().map_or(base, |entry| entry.position);
         let is_alone = voters == [own];
-        let ballot = match found.ballot {
-            Some((_, others)) if others.is_empty() => return Err(OpenError::HasOthers),
-            // What this one has written may never have been committed.
-            Some((_, others)) if others != voters => {
-                let nodes = others.iter().map(|voter| voter.node.0).collect();
+        let ballot = match recovered.ballot {
+            Some((_, stored_voters)) if stored_voters.is_empty() => return Err(OpenError::HasOthers),
+            // Entries written under a different voter set may never have been committed.
+            Some((_, stored_voters)) if stored_voters != voters => {
+                let nodes = stored_voters.iter().map(|voter| voter.node.0).collect();
                 return Err(OpenError::OtherVoters { file: ballot_name(), nodes });
             }
             Some((ballot, _)) if ballot.committed > last.index => {
                 return Err(OpenError::Lost { end: last.index, committed: ballot.committed });
             }
-            // Who is alone tells nobody of its term.
+            // A sole voter does not persist each new term, so its ballot may be older than its log.
             Some((ballot, _)) if ballot.term >= last.term || is_alone => ballot.in_term(last.term),
             None if is_alone || last.index == 0 => Ballot::default().in_term(last.term),
             _ => return Err(OpenError::NoBallot { file: ballot_name() }),
         };
-        let changes = found.entries.iter().filter(|entry| entry.changes_voters());
+        let changes = recovered.entries.iter().filter(|entry| entry.changes_voters());
         let last_known = usize::from(!planted(Bug::BelieveLastVoters));
         let known = changes.map(|entry| entry.position.index).rev().nth(last_known);
         let committed = ballot.committed.max(known.unwrap_or(0));
-        let (mut image, mut deleted) = (found.image, found.deleted);
-        for entry in &found.entries {
-            // Who is alone commits what it writes.
-            let decides = image.voters().map_or(is_alone, |set| !set.is_joint() && set.voters == [own]);
-            if entry.position.index > committed && !decides {
+        let (mut image, mut deleted) = (recovered.image, recovered.deleted);
+        for entry in &recovered.entries {
+            // A sole voter's entries are committed as soon as they are durable.
+            let is_sole_voter = image.voters().map_or(is_alone, |set| !set.is_joint() && set.voters == [own]);
+            if entry.position.index > committed && !is_sole_voter {
                 break;
             }
             apply(&mut image, entry)?;
             deleted.extend(deleted_topics(&entry.records));
         }
         deleted.retain(|&id| image.topic_by_id(id).is_none());
-        let entries = found.entries.iter().map(Entry::encode).collect();
+        let entries = recovered.entries.iter().map(Entry::encode).collect();
         let ballot = Ballot { committed: image.position().index, ..ballot };
         let machine = start(own, &voters, ballot, (base, entries), &image);
         Ok(Voter::over((own, voters), log, machine, image, deleted))
     }
 
-    /// One whose file names these voters, and whose machine has applied this image.
+    /// Creates a voter from the voter list in its ballot file and a state machine that has applied `image`.
     pub(super) fn over(
         (own, founders): (ReplicaKey, Vec<ReplicaKey>),
         log: MetadataLog<D>,
@@ -162,20 +163,20 @@ impl<D: Disk> Voter<D> {
         voter
     }
 
-    /// What is committed, as far as this voter knows.
+    /// The metadata that this voter knows to be committed.
     #[must_use]
     pub fn image(&self) -> &Image {
         &self.image
     }
 
-    /// What is committed, and would be known to be after a restart. Who acts on more than this might lose it: a start
-    /// forgets what no committed entry names.
+    /// The metadata that would still be known as committed after a restart. Acting on a newer image risks data loss,
+    /// because startup discards state that no committed entry refers to.
     #[must_use]
     pub fn certain(&self) -> &Image {
         &self.certain
     }
 
-    /// The committed entries behind `after`; `None` if not all of them are kept.
+    /// The committed entries following `after`, or `None` if they are not all cached.
     #[must_use]
     pub fn committed_behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
         let committed = self.certain.position().index;
@@ -183,7 +184,7 @@ impl<D: Disk> Voter<D> {
             .written_between(after, if planted(Bug::SendUncommittedMetadata) { u64::MAX } else { committed })
     }
 
-    /// What became of the changes that this voter has proposed, of those where that is new.
+    /// Takes the outcomes of the proposals that have finished since the last call.
     pub fn take_outcomes(&mut self) -> Vec<(Position, Outcome)> {
         std::mem::take(&mut self.outcomes)
     }
@@ -194,26 +195,26 @@ impl<D: Disk> Voter<D> {
         self.machine.last()
     }
 
-    /// Topics whose deletion is among the committed entries that were read when it was opened. The broker that wrote them
-    /// may have died before it had removed their files. A topic that is only unknown is not among them: its
-    /// creation may be what the disk has lost.
+    /// Takes the topics deleted by the committed entries that were replayed at startup. The broker may have crashed
+    /// before removing their files. Topics that are merely absent from the metadata are not included, because the disk
+    /// may have lost the entry that created them.
     pub fn take_deleted(&mut self) -> Vec<TopicId> {
         std::mem::take(&mut self.deleted)
     }
 
-    /// Why the last snapshot could not be written, if it could not.
+    /// The error from the last attempt to write a snapshot, if it failed.
     #[must_use]
     pub fn snapshot_error(&self) -> Option<&DiskError> {
         self.log.snapshot_error()
     }
 
-    /// All voters, in order; while they change, those before and those to come.
+    /// All voters, sorted. During a voter set change, this includes both the old and the new voters.
     #[must_use]
     pub fn voters(&self) -> &[ReplicaKey] {
         &self.voters
     }
 
-    /// Takes note of who votes by the image.
+    /// Updates the cached voter list from the image.
     pub(super) fn note_voters(&mut self) {
         self.voters = self.image.voters().map_or_else(|| self.founders.clone(), VoterSet::all);
     }
@@ -224,27 +225,27 @@ impl<D: Disk> Voter<D> {
         self.machine.status()
     }
 
-    /// When [`Voter::tick`] has something to do next; never, for one that is alone.
+    /// When [`Voter::tick`] should next be called. Returns `None` for a sole voter, which needs no timers.
     #[must_use]
     pub fn due(&self) -> Option<Instant> {
         self.machine.due()
     }
 
-    /// Lets time pass.
+    /// Advances the Raft timers to `now`, and continues any voter set change in progress.
     pub fn tick(&mut self, now: Instant) {
         self.machine.tick(now);
         self.end_change();
     }
 
-    /// Hears another voter.
+    /// Processes a message from another voter.
     ///
     /// # Errors
-    /// See [`Refused`].
+    /// See [`RaftMessageError`].
     pub fn step(&mut self, message: Message) -> Result<(), Refused> {
         self.machine.step(message)
     }
 
-    /// The connection to another voter has ended, and with it what was on its way.
+    /// Reports that the connection to `voter` has closed, so messages in flight are lost.
     pub fn disconnected(&mut self, voter: VoterId) {
         self.machine.disconnected(voter);
     }
@@ -254,16 +255,19 @@ impl<D: Disk> Voter<D> {
         self.machine.skip_terms(count);
     }
 
-    /// A leader that stops gives its place to another voter.
+    /// Starts a leadership transfer to another voter, for example before a shutdown.
     pub fn transfer(&mut self) {
         self.machine.transfer();
     }
 
-    /// Proposes changes, all or none. Other voters are a change of their own, as [`Voter::change_voters`] has it. They are made once [`Voter::image`] is at that position and its term is the same; another
-    /// term there means that they never will be.
+    /// Proposes `records` as one atomic entry and returns its position. They are committed once [`Voter::image`]
+    /// reaches that index in the same term. A different term at that index means that they were discarded.
+    ///
+    /// A voter set record must be proposed on its own, and is passed to [`Voter::change_voters`].
     ///
     /// # Errors
-    /// Nothing was proposed: the records do not fit what the log comes to, are too many, or this voter does not lead.
+    /// The records conflict with earlier entries or are too large, or this voter is not the leader. Nothing is
+    /// proposed.
     pub fn propose(&mut self, records: &[MetadataRecord]) -> Result<Position, AppendError> {
         if !self.machine.is_leader() {
             return Err(AppendError::NotLeader);
@@ -272,7 +276,7 @@ impl<D: Disk> Voter<D> {
             let changed = self.change_voters(&set.voters);
             return changed.map_err(|error| match error {
                 NotChanged::Unfit => ApplyError::Voters.into(),
-                // Whoever asks again finds it done, or somebody else who leads.
+                // `NotLeader` makes the caller retry, by which time the change has finished or the leader has moved.
                 NotChanged::NotLeader | NotChanged::Underway | NotChanged::Leads => AppendError::NotLeader,
             });
         }
@@ -289,17 +293,19 @@ impl<D: Disk> Voter<D> {
         Ok(position)
     }
 
-    /// Takes note of a proposal, and of what the log makes with it.
+    /// Tracks a pending proposal together with the image that it produces.
     pub(super) fn plan(&mut self, position: Position, mut image: Image) {
         image.advance(position);
         self.planned.push_back(Planned { position, image });
     }
 
-    /// What the log comes to once all of it is committed. A change has to fit this: entries before it, those of earlier leaders
-    /// too, are committed with it, and what does not fit then would stop every voter.
+    /// The image that results from applying the whole log, including uncommitted entries.
+    ///
+    /// Proposals are validated against this image. Committing an entry also commits all earlier ones, including those
+    /// of previous leaders, and a committed record that cannot be applied would stop every voter.
     pub(crate) fn newest(&self) -> Result<Image, ApplyError> {
         let last = self.machine.last();
-        // Logs that have the same entry somewhere are the same before it.
+        // By Raft's log matching property, an equal last position means that the whole log is unchanged.
         if let Some(planned) = self.planned.back().filter(|planned| planned.position == last) {
             return Ok(planned.image.clone());
         }
@@ -308,27 +314,28 @@ impl<D: Disk> Voter<D> {
             return Ok(image);
         }
         for entry in self.machine.unapplied() {
-            let entry = entry.decode().expect("it was read when it came");
+            let entry = entry.decode().expect("the entry was validated on receipt");
             entry.records.iter().try_for_each(|record| image.apply(record))?;
         }
         Ok(image)
     }
 
-    /// Does what is to be done: says, writes, applies. `say` is given the messages that may leave, at once.
+    /// Persists pending Raft state and applies committed entries. Calls `send` for each outgoing message as soon as it
+    /// is safe to send.
     ///
     /// # Errors
-    /// Something could not be written. The voter goes on without it, as if it had stopped and started again: it leads no
-    /// more, unless it is alone, and what it has proposed is made or not.
-    pub async fn settle(&mut self, mut say: impl FnMut(Message)) -> Result<(), VoterError> {
+    /// See [`VoterError`]. After a failed write the voter continues as if it had restarted. It loses leadership unless
+    /// it is the sole voter, and its pending proposals are in doubt.
+    pub async fn settle(&mut self, mut send: impl FnMut(Message)) -> Result<(), VoterError> {
         while let Some(mut work) = self.machine.work() {
-            work.messages.drain(..).for_each(&mut say);
-            let answers = std::mem::take(&mut work.answers);
+            work.messages.drain(..).for_each(&mut send);
+            let deferred = std::mem::take(&mut work.answers);
             if let Err(error) = self.write(work).await {
                 self.forget_planned();
                 self.machine.restart();
                 return Err(error.into());
             }
-            answers.into_iter().for_each(&mut say);
+            deferred.into_iter().for_each(&mut send);
             let committed = self.machine.stored();
             if committed.is_empty() {
                 continue;
@@ -346,7 +353,7 @@ impl<D: Disk> Voter<D> {
         self.vouch().await
     }
 
-    /// Makes sure that a restart knows what is committed. Who is alone does by the log itself.
+    /// Persists the commit index so that it survives a restart. For a sole voter, the log end already implies it.
     async fn vouch(&mut self) -> Result<(), VoterError> {
         let index = self.image.position().index;
         if index == self.certain.position().index {
@@ -356,7 +363,7 @@ impl<D: Disk> Voter<D> {
         if !self.machine.is_alone() || !self.is_written_alone {
             self.write_ballot(&ballot).await?;
         } else if self.image.sessions().len() > 1 {
-            // Lets a start detect the loss of entries that observers have. The change is committed even if this fails.
+            // Lets recovery detect the loss of entries that observers have. The change is committed even if this fails.
             let _ = self.write_ballot(&ballot).await;
         }
         self.certain = self.image.clone();
@@ -386,8 +393,8 @@ impl<D: Disk> Voter<D> {
         if work.entries.is_empty() {
             return Ok(());
         }
-        let behind = self.machine.written_behind(self.image.position().index);
-        self.log.write(&work.entries, &self.image, &behind).await
+        let unapplied = self.machine.written_behind(self.image.position().index);
+        self.log.write(&work.entries, &self.image, &unapplied).await
     }
 
     fn apply(&mut self, entry: &EncodedEntry) -> Result<(), VoterError> {
@@ -399,15 +406,15 @@ impl<D: Disk> Voter<D> {
             }
             self.outcomes.push((planned.position, Outcome::Void));
         }
-        let entry = entry.decode().expect("it was read when it came");
+        let entry = entry.decode().expect("the entry was validated on receipt");
         apply(&mut self.image, &entry).map_err(VoterError::Apply)
     }
 
-    /// Makes changes, all or none, where this voter is alone: written, flushed and applied when this returns. Gives the new image.
+    /// Commits `records` atomically on a sole voter. Returns the new image once they are flushed and applied.
     ///
     /// # Errors
-    /// See [`AppendError`]. A change whose write failed is void once the next one is made; if the process ends before that,
-    /// the next open may find it.
+    /// See [`AppendError`]. The next successful append supersedes a failed one. If the process exits before then,
+    /// recovery may still find and apply the failed change.
     ///
     /// # Panics
     /// If there are other voters.
@@ -415,36 +422,36 @@ impl<D: Disk> Voter<D> {
         if records.is_empty() {
             return Ok(self.image.clone());
         }
-        assert!(self.machine.is_alone(), "others have to agree");
+        assert!(self.machine.is_alone(), "a direct append requires a sole voter");
         let position = self.propose(records)?;
-        match self.settle(|message| unreachable!("nobody hears {message:?}")).await {
+        match self.settle(|message| unreachable!("a sole voter tried to send {message:?}")).await {
             Ok(()) => {}
             Err(VoterError::Write(error)) => return Err(error),
-            Err(VoterError::Apply(error)) => unreachable!("it did fit: {error}"),
+            Err(VoterError::Apply(error)) => unreachable!("validated records failed to apply: {error}"),
         }
-        assert_eq!(self.image.position(), position, "who is alone commits what it writes");
+        assert_eq!(self.image.position(), position, "a sole voter commits every entry it writes");
         self.outcomes.clear();
         Ok(self.image.clone())
     }
 
-    /// Writes the image as the snapshot and begins a new log file. On an error the old file goes on.
+    /// Writes the image as a snapshot and starts a new log file.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error occurred. The old log file remains in use.
     pub async fn snapshot(&mut self) -> Result<(), DiskError> {
-        let behind = self.machine.written_behind(self.image.position().index);
-        self.log.snapshot(&self.image, &behind).await
+        let unapplied = self.machine.written_behind(self.image.position().index);
+        self.log.snapshot(&self.image, &unapplied).await
     }
 }
 
-/// Why a voter could not do its work.
+/// A voter's failure to persist or apply metadata.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum VoterError {
-    /// Something could not be written; it goes on.
+    /// A write failed. The voter can continue.
     #[error(transparent)]
     Write(#[from] AppendError),
-    /// What the quorum has committed does not fit what this voter has applied: it cannot go on.
-    #[error("the metadata of this node is not the quorum's: {0}")]
+    /// A committed entry cannot be applied to this voter's image. The voter cannot continue.
+    #[error("this broker's metadata has diverged from the quorum's: {0}")]
     Apply(OpenError),
 }
 

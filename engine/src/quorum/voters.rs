@@ -1,4 +1,4 @@
-//! Voters change while the quorum runs (KIP-853): a broker that has followed it so far votes from now on, or does no more.
+//! Dynamic voter set changes (KIP-853), including the promotion of observers and the demotion of voters.
 
 use super::machine::Role;
 use super::observer::{Committed, NotTaken, Observer};
@@ -8,40 +8,41 @@ use crate::metadata::storage::decode_snapshot;
 use crate::metadata::{Ballot, Image, MetadataRecord, Position, ReplicaKey, VOTERS_MAX, VoterSet};
 
 impl<D: Disk> Voter<D> {
-    /// Who votes, and who did before a change that is on its way.
+    /// The committed voter set, including the outgoing voters of a change in progress.
     #[must_use]
     pub fn voter_set(&self) -> VoterSet {
         let founders = || VoterSet { voters: self.founders.clone(), outgoing: Vec::new() };
         self.image.voters().cloned().unwrap_or_else(founders)
     }
 
-    /// Proposes that these vote from now on. They should have what is committed: until most of them do, nothing further is. It is over
-    /// when [`Voter::voter_set`] names them and no others.
+    /// Proposes `voters` as the new voter set. They should be caught up, because commits stall until a majority of them
+    /// is. The change is complete when [`Voter::voter_set`] lists only these voters.
     ///
     /// # Errors
-    /// See [`NotChanged`].
+    /// See [`VoterChangeError`].
     pub fn change_voters(&mut self, voters: &[ReplicaKey]) -> Result<Position, NotChanged> {
         let mut voters = voters.to_vec();
         voters.sort_unstable();
         if !self.machine.is_leader() {
             return Err(NotChanged::NotLeader);
         }
-        let is_fit = voters.windows(2).all(|pair| pair[0].node != pair[1].node);
-        if !is_fit || !(1..=VOTERS_MAX).contains(&voters.len()) {
+        let are_distinct = voters.windows(2).all(|pair| pair[0].node != pair[1].node);
+        if !are_distinct || !(1..=VOTERS_MAX).contains(&voters.len()) {
             return Err(NotChanged::Unfit);
         }
-        let now = self.voter_set();
-        if now.is_joint() || !self.may_change_voters() {
+        let current = self.voter_set();
+        if current.is_joint() || !self.may_change_voters() {
             return Err(NotChanged::Underway);
         }
         if !voters.contains(&self.own) {
             self.machine.transfer();
             return Err(NotChanged::Leads);
         }
-        self.propose_voters(VoterSet { voters, outgoing: now.voters }).ok_or(NotChanged::Underway)
+        self.propose_voters(VoterSet { voters, outgoing: current.voters }).ok_or(NotChanged::Underway)
     }
 
-    /// Ends a change that is committed: the leader does that by itself.
+    /// On the leader, proposes leaving joint consensus once the joint voter set is committed. A leader that is being
+    /// removed transfers leadership instead.
     pub(super) fn end_change(&mut self) {
         let Some(set) = self.image.voters().filter(|set| set.is_joint() && self.machine.is_leader()) else {
             return;
@@ -54,7 +55,7 @@ impl<D: Disk> Voter<D> {
         }
     }
 
-    /// Whether the last change is committed, and known to be: whoever has the next one in its log goes by that.
+    /// Whether the previous voter set change is known to be committed. Voters that receive the next one rely on this.
     fn may_change_voters(&self) -> bool {
         self.image.position().term == self.machine.status().term
             && !self.machine.unapplied().iter().any(|entry| entry.changes_voters())
@@ -69,14 +70,16 @@ impl<D: Disk> Voter<D> {
         Some(position)
     }
 
-    /// Takes what somebody tells of the quorum who does not lead it. A voter that hears no leader may have been left out of the last
-    /// change, or those that it waits for. [`Voter::settle`] comes next.
+    /// Accepts committed metadata from a broker other than the leader. Call [`Voter::process_ready`] afterwards.
+    ///
+    /// A leaderless voter needs this because it may have missed a change that removed it, or that removed the voters it
+    /// is waiting for.
     ///
     /// # Errors
-    /// See [`NotTaken`]: nothing has changed.
-    pub async fn learn(&mut self, told: Committed) -> Result<(), NotTaken> {
+    /// See [`MetadataCatchUpError`].
+    pub async fn learn(&mut self, fetched: Committed) -> Result<(), NotTaken> {
         let known = self.image.position();
-        match told {
+        match fetched {
             Committed::Entries(entries) => {
                 entries.iter().try_for_each(|entry| entry.decode().map(|_| ()))?;
                 let got = entries.last().map_or(known, |entry| entry.position);
@@ -97,8 +100,8 @@ impl<D: Disk> Voter<D> {
         }
     }
 
-    /// Goes on from an image that is committed. What is in the log and not in the image was never committed, or does not need this
-    /// voter to be so.
+    /// Replaces the log with a committed image. The discarded entries beyond the image were either never committed or
+    /// do not depend on this voter for their majority.
     async fn begin_anew(&mut self, image: Image) -> Result<(), NotTaken> {
         let term = self.machine.status().term.max(image.position().term);
         let ballot = self.machine.ballot().in_term(term);
@@ -112,7 +115,7 @@ impl<D: Disk> Voter<D> {
         Ok(())
     }
 
-    /// A broker that followed the quorum has a vote now, as it has heard.
+    /// Promotes an observer that the committed metadata lists as a voter.
     pub(super) async fn of_observer(
         observer: Observer<D>,
         own: ReplicaKey,
@@ -120,7 +123,7 @@ impl<D: Disk> Voter<D> {
         let position = observer.image.position();
         let ballot = Ballot { committed: position.index, ..observer.ballot.in_term(position.term) };
         let voters = observer.image.voters().map_or_else(Vec::new, VoterSet::all);
-        // From now on a start takes it for a voter.
+        // After this write, the broker restarts as a voter.
         if let Err(error) = observer.log.write_ballot(&ballot, &voters).await {
             return Err((observer, error));
         }
@@ -129,9 +132,9 @@ impl<D: Disk> Voter<D> {
         Ok(Voter::over((own, voters), log, machine, image, deleted))
     }
 
-    /// It has no vote any more, and follows the quorum from now on.
+    /// Demotes a voter that was removed from the voter set to an observer.
     pub(super) async fn resign(mut self) -> Result<Observer<D>, (Voter<D>, NotTaken)> {
-        // All that an observer has in its log is committed.
+        // An observer's log must contain only committed entries.
         if self.machine.last() != self.certain.position()
             && let Err(error) = self.begin_anew(self.certain.clone()).await
         {

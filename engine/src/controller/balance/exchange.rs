@@ -1,26 +1,27 @@
-//! Two brokers exchange replicas of different size: their bytes become even, and each has as many as before.
+//! Swaps replicas of different sizes between two brokers, which evens out disk usage without changing replica counts.
 
 use super::goal::{Load, staying};
 use super::plan::{Change, STEP_BYTES, Search, Step, WORTH_IT, order};
 
-/// A replica: which partition, which place in its list, and its bytes.
+/// A replica's size in bytes, its partition's index in the input, and its index in that partition's replica list.
 type Replica = (u64, usize, usize);
 
 impl Search<'_> {
-    /// Makes the best exchange of the first two brokers that have one; whether there were such.
+    /// Applies the best swap for the first pair of brokers that has a useful one. Returns false if no pair does.
     pub(super) fn exchange(&mut self) -> bool {
-        let surplus = |at: usize| self.scales.surplus(at, self.loads[at]);
-        let mut over: Vec<usize> = staying(self.members).filter(|at| surplus(*at) > 0.0).collect();
+        let surplus = |at: usize| self.model.surplus(at, self.loads[at]);
+        let mut over: Vec<usize> = staying(self.brokers).filter(|at| surplus(*at) > 0.0).collect();
         over.sort_by(|one, other| surplus(*other).total_cmp(&surplus(*one)));
-        let mut under: Vec<usize> = staying(self.members).filter(|at| surplus(*at) < 0.0).collect();
+        let mut under: Vec<usize> = staying(self.brokers).filter(|at| surplus(*at) < 0.0).collect();
         under.sort_by(|one, other| surplus(*one).total_cmp(&surplus(*other)));
         let replicas = |at| self.replicas_of(at);
-        let of_under: Vec<(usize, Vec<Replica>)> = under.into_iter().map(|at| (at, replicas(at))).collect();
+        let underloaded: Vec<(usize, Vec<Replica>)> =
+            under.into_iter().map(|at| (at, replicas(at))).collect();
         let found = over.into_iter().find_map(|from| {
-            let here = replicas(from);
-            of_under
-                .iter()
-                .find_map(|(to, there)| Some((from, *to, self.best_pair((from, &here), (*to, there))?)))
+            let sources = replicas(from);
+            underloaded.iter().find_map(|(to, targets)| {
+                Some((from, *to, self.best_pair((from, &sources), (*to, targets))?))
+            })
         });
         let Some((from, to, (large, small))) = found else { return false };
         self.take(large.1, Step::Replace(large.2, to));
@@ -28,38 +29,39 @@ impl Search<'_> {
         true
     }
 
-    /// What a broker may give, the smallest first.
+    /// The movable replicas of a broker, smallest first.
     fn replicas_of(&self, at: usize) -> Vec<Replica> {
-        let node = self.members[at].node;
-        let all = self.holdings.iter().enumerate().filter(|(_, holding)| !holding.is_fixed);
-        let slots = all.filter_map(|(at, holding)| {
-            let slot = holding.replicas.iter().position(|other| *other == node)?;
-            Some((holding.bytes, at, slot))
+        let node = self.brokers[at].node;
+        let all = self.partitions.iter().enumerate().filter(|(_, partition)| !partition.is_fixed);
+        let slots = all.filter_map(|(at, partition)| {
+            let slot = partition.replicas.iter().position(|other| *other == node)?;
+            Some((partition.bytes, at, slot))
         });
         let mut replicas: Vec<Replica> = slots.collect();
         replicas.sort_unstable();
         replicas
     }
 
-    /// Of each replica `here` one `there` is looked at that is smaller by about what is to go, and its neighbour.
+    /// The best swap between two brokers. For each source replica, only the two target replicas closest to the ideal
+    /// size difference are evaluated.
     fn best_pair(
         &self,
-        (from, here): (usize, &[Replica]),
-        (to, there): (usize, &[Replica]),
+        (from, sources): (usize, &[Replica]),
+        (to, targets): (usize, &[Replica]),
     ) -> Option<(Replica, Replica)> {
-        let surplus = |at: usize| self.scales.surplus(at, self.loads[at]);
+        let surplus = |at: usize| self.model.surplus(at, self.loads[at]);
         let wanted = surplus(from).min(-surplus(to)) as u64;
-        let pairs = here.iter().filter(|large| large.0 > 0).flat_map(|large| {
-            let next = there.partition_point(|small| small.0.saturating_add(wanted) < large.0);
-            let near = &there[next.saturating_sub(1)..there.len().min(next + 1)];
+        let pairs = sources.iter().filter(|large| large.0 > 0).flat_map(|large| {
+            let next = targets.partition_point(|small| small.0.saturating_add(wanted) < large.0);
+            let near = &targets[next.saturating_sub(1)..targets.len().min(next + 1)];
             near.iter().map(move |small| (*large, *small))
         });
-        let worth_it = pairs.filter_map(|(large, small)| {
+        let worthwhile = pairs.filter_map(|(large, small)| {
             let change = self.exchanged((from, large), (to, small)).filter(|change| *change < WORTH_IT)?;
             let uneven = change.uneven / ((large.0 + small.0) as f64 + STEP_BYTES);
             Some((Change { uneven, ..change }, (large, small)))
         });
-        worth_it.min_by(|(one, _), (other, _)| order(*one, *other)).map(|(_, pair)| pair)
+        worthwhile.min_by(|(one, _), (other, _)| order(*one, *other)).map(|(_, pair)| pair)
     }
 
     fn exchanged(&self, (from, large): (usize, Replica), (to, small): (usize, Replica)) -> Option<Change> {
@@ -68,16 +70,16 @@ impl Search<'_> {
         let right = self.loads[to].less(taken).plus(given);
         let (mut crowded, mut overfull) = (0, 0);
         for ((_, at, slot), next) in [(large, to), (small, from)] {
-            let (old, node) = (&self.holdings[at].replicas, self.members[next].node);
+            let (old, node) = (&self.partitions[at].replicas, self.brokers[next].node);
             if old.contains(&node) {
                 return None;
             }
             let mut new = old.clone();
             new[slot] = node;
-            crowded += self.scales.crowded(&new).cast_signed() - self.scales.crowded(old).cast_signed();
+            crowded += self.model.crowded(&new).cast_signed() - self.model.crowded(old).cast_signed();
         }
         for (at, load) in [(from, left), (to, right)] {
-            let (old, new) = (self.scales.overfull(at, self.loads[at]), self.scales.overfull(at, load));
+            let (old, new) = (self.model.overfull(at, self.loads[at]), self.model.overfull(at, load));
             if new > old {
                 return None;
             }

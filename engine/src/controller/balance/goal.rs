@@ -1,51 +1,51 @@
-//! How good a placement is. Of two placements the first line in which they differ decides; less is better.
+//! The cost function for replica placements. Lower is better, and the criteria are compared in this order:
 //!
-//! | | counts | |
-//! |---|---|---|
-//! | 1 | replicas on brokers that leave | |
-//! | 2 | replicas beyond an even share of their rack | a partition of three replicas over two racks has two in one of them |
-//! | 3 | bytes beyond the room of a disk | 10 % of it stay free |
-//! | 4 | unevenness | for each broker and each of bytes, replicas and preferred leaders: how far it is from its share, beyond 5 %, as a fraction of that, squared |
+//! 1. Replicas on brokers that are being decommissioned.
+//! 2. Replicas beyond their rack's even share of a partition. With three replicas and two racks, the share is two.
+//! 3. Bytes beyond a disk's usable capacity, which keeps 10% of the disk free.
+//! 4. Imbalance in bytes, replicas and preferred leaders. For each broker and measure, this adds the square of the
+//!    relative deviation from the broker's fair share, after subtracting a 5% tolerance.
 //!
-//! A broker's share of the bytes goes by its room, if all brokers tell theirs; less than a GiB is no difference to speak of.
+//! A broker's fair share of bytes is proportional to its capacity if all brokers report one. Deviations are measured
+//! relative to at least 1 GiB, so that small differences in a nearly empty cluster do not cause moves.
 
 use std::collections::BTreeMap;
 
 use super::{Holding, Member, Standing};
 use crate::base::NodeId;
 
-/// How good a placement is, its lines in their order: compare two as they are.
+/// The cost of a replica placement. Lower is better, and the derived ordering compares the fields by priority.
 #[derive(Clone, Copy, PartialEq, PartialOrd, Debug, Default)]
 pub struct Goal {
-    /// Replicas on brokers that leave.
+    /// The number of replicas on brokers that are being decommissioned.
     pub leaving: u64,
-    /// Replicas beyond an even share of their rack.
+    /// The number of replicas beyond their rack's even share of a partition.
     pub crowded: u64,
-    /// Bytes beyond the room of a disk.
+    /// The bytes by which brokers exceed their usable disk capacity.
     pub overfull: u64,
-    /// How uneven bytes, replicas and leaders are.
+    /// The imbalance in bytes, replicas and preferred leaders across brokers.
     pub uneven: f64,
 }
 
-/// A difference of so much from a broker's share is none.
+/// Relative deviations from a broker's fair share are ignored up to this fraction.
 const TOLERANCE: f64 = 0.05;
 
-/// Shares of fewer bytes count as this many.
+/// The smallest denominator used for a broker's relative deviation in bytes.
 const SHARE_BYTES_MIN: f64 = (1_u64 << 30) as f64;
 
-/// What a broker has.
+/// The bytes, replicas and preferred leaders assigned to a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Load {
     pub(super) bytes: u64,
     pub(super) replicas: u64,
-    /// Partitions that prefer it as their leader.
+    /// The number of partitions for which the broker is the preferred leader.
     pub(super) leads: u64,
 }
 
 impl Load {
-    /// What one replica weighs.
-    pub(super) fn of(bytes: u64, place: usize) -> Load {
-        Load { bytes, replicas: 1, leads: u64::from(place == 0) }
+    /// The load of one replica at index `slot` of its replica list.
+    pub(super) fn of(bytes: u64, slot: usize) -> Load {
+        Load { bytes, replicas: 1, leads: u64::from(slot == 0) }
     }
 
     pub(super) fn plus(self, other: Load) -> Load {
@@ -65,78 +65,78 @@ impl Load {
     }
 }
 
-/// What does not change while replicas move: brokers by their place in the list, racks and shares.
+/// The inputs of the cost function that stay constant while replicas move: broker indexes, racks and fair shares.
 pub(super) struct Scales<'a> {
-    members: &'a [Member],
-    places: BTreeMap<NodeId, usize>,
+    brokers: &'a [Member],
+    indexes: BTreeMap<NodeId, usize>,
     racks: Vec<usize>,
-    /// Racks of brokers that stay.
+    /// The number of distinct racks among the active brokers.
     racks_used: usize,
-    /// Of each broker, as `uneven` compares them: bytes, replicas, leaders.
+    /// Each broker's fair share of bytes, replicas and preferred leaders.
     shares: Vec<[f64; 3]>,
 }
 
 impl<'a> Scales<'a> {
-    pub(super) fn of(members: &'a [Member], holdings: &[Holding]) -> Scales<'a> {
-        let places: BTreeMap<NodeId, usize> =
-            members.iter().enumerate().map(|(at, member)| (member.node, at)).collect();
+    pub(super) fn of(brokers: &'a [Member], partitions: &[Holding]) -> Scales<'a> {
+        let indexes: BTreeMap<NodeId, usize> =
+            brokers.iter().enumerate().map(|(at, broker)| (broker.node, at)).collect();
         let mut names: BTreeMap<&Option<String>, usize> = BTreeMap::new();
-        let rack = |member: &'a Member| {
+        let rack = |broker: &'a Member| {
             let next = names.len();
-            *names.entry(&member.rack).or_insert(next)
+            *names.entry(&broker.rack).or_insert(next)
         };
-        let racks: Vec<usize> = members.iter().map(rack).collect();
-        let mut used: Vec<usize> = staying(members).map(|at| racks[at]).collect();
+        let racks: Vec<usize> = brokers.iter().map(rack).collect();
+        let mut used: Vec<usize> = staying(brokers).map(|at| racks[at]).collect();
         used.sort_unstable();
         used.dedup();
-        let mut scales = Scales { members, places, racks, racks_used: used.len(), shares: Vec::new() };
-        let total = scales
-            .loads(holdings)
+        let mut model = Scales { brokers, indexes, racks, racks_used: used.len(), shares: Vec::new() };
+        let total = model
+            .loads(partitions)
             .into_iter()
-            .zip(members)
-            .filter(|(_, member)| member.standing != Standing::Away)
+            .zip(brokers)
+            .filter(|(_, broker)| broker.standing != Standing::Away)
             .fold(Load::default(), |sum, (load, _)| sum.plus(load));
-        let count = staying(members).count().max(1) as f64;
-        let rooms: Option<Vec<f64>> =
-            staying(members).map(|at| members[at].room.map(|room| room as f64)).collect();
-        let room: f64 = rooms.iter().flatten().sum();
-        let part = |member: &Member| match member.room {
-            Some(own) if rooms.is_some() && room > 0.0 => own as f64 / room,
+        let count = staying(brokers).count().max(1) as f64;
+        let capacities: Option<Vec<f64>> =
+            staying(brokers).map(|at| brokers[at].room.map(|room| room as f64)).collect();
+        let room: f64 = capacities.iter().flatten().sum();
+        let part = |broker: &Member| match broker.room {
+            Some(own) if capacities.is_some() && room > 0.0 => own as f64 / room,
             _ => 1.0 / count,
         };
-        let shares = |member| {
-            [total.bytes as f64 * part(member), total.replicas as f64 / count, total.leads as f64 / count]
+        let shares = |broker| {
+            [total.bytes as f64 * part(broker), total.replicas as f64 / count, total.leads as f64 / count]
         };
-        scales.shares = members.iter().map(shares).collect();
-        scales
+        model.shares = brokers.iter().map(shares).collect();
+        model
     }
 
     pub(super) fn place(&self, node: NodeId) -> Option<usize> {
-        self.places.get(&node).copied()
+        self.indexes.get(&node).copied()
     }
 
-    pub(super) fn member(&self, at: usize) -> &'a Member {
-        &self.members[at]
+    pub(super) fn broker(&self, at: usize) -> &'a Member {
+        &self.brokers[at]
     }
 
-    /// What each broker has.
-    pub(super) fn loads(&self, holdings: &[Holding]) -> Vec<Load> {
-        let mut loads = vec![Load::default(); self.members.len()];
-        for holding in holdings {
-            for (place, node) in holding.replicas.iter().enumerate() {
+    /// The load of each broker, by broker index.
+    pub(super) fn loads(&self, partitions: &[Holding]) -> Vec<Load> {
+        let mut loads = vec![Load::default(); self.brokers.len()];
+        for partition in partitions {
+            for (slot, node) in partition.replicas.iter().enumerate() {
                 let Some(at) = self.place(*node) else { continue };
-                loads[at] = loads[at].plus(Load::of(holding.bytes, place));
+                loads[at] = loads[at].plus(Load::of(partition.bytes, slot));
             }
         }
         loads
     }
 
-    /// How many bytes a broker has beyond its share; below it if less than nothing.
+    /// The bytes by which a broker exceeds its fair share. Negative if it holds less.
     pub(super) fn surplus(&self, at: usize, load: Load) -> f64 {
         load.bytes as f64 - self.shares[at][0]
     }
 
-    /// Replicas of one partition beyond an even share of their rack.
+    /// The number of a partition's replicas that exceed their rack's even share.
     pub(super) fn crowded(&self, replicas: &[NodeId]) -> u64 {
         let share = replicas.len().div_ceil(self.racks_used.max(1));
         let racks = || replicas.iter().filter_map(|node| Some(self.racks[self.place(*node)?]));
@@ -144,45 +144,45 @@ impl<'a> Scales<'a> {
         racks().enumerate().filter(|(at, rack)| before(*at, *rack) >= share).count() as u64
     }
 
-    /// Bytes that a broker has beyond its room.
+    /// The bytes by which an active broker exceeds its usable capacity.
     pub(super) fn overfull(&self, at: usize, load: Load) -> u64 {
-        let member = self.member(at);
-        let is_meant = member.standing == Standing::Stays;
-        member.room.filter(|_| is_meant).map_or(0, |room| load.bytes.saturating_sub(room))
+        let broker = self.broker(at);
+        let is_active = broker.standing == Standing::Stays;
+        broker.room.filter(|_| is_active).map_or(0, |room| load.bytes.saturating_sub(room))
     }
 
-    /// How far a broker is from its shares.
+    /// The sum of a broker's squared relative deviations from its fair shares.
     pub(super) fn uneven(&self, at: usize, load: Load) -> f64 {
-        if self.member(at).standing != Standing::Stays {
+        if self.broker(at).standing != Standing::Stays {
             return 0.0;
         }
         let [bytes, replicas, leads] = self.shares[at];
-        let off = |has: u64, share: f64, least: f64| {
-            let beyond = ((has as f64 - share).abs() / share.max(least) - TOLERANCE).max(0.0);
+        let deviation = |actual: u64, share: f64, least: f64| {
+            let beyond = ((actual as f64 - share).abs() / share.max(least) - TOLERANCE).max(0.0);
             beyond * beyond
         };
-        off(load.bytes, bytes, SHARE_BYTES_MIN)
-            + off(load.replicas, replicas, 1.0)
-            + off(load.leads, leads, 1.0)
+        deviation(load.bytes, bytes, SHARE_BYTES_MIN)
+            + deviation(load.replicas, replicas, 1.0)
+            + deviation(load.leads, leads, 1.0)
     }
 }
 
-/// Places of the brokers that stay.
-pub(super) fn staying(members: &[Member]) -> impl Iterator<Item = usize> + Clone + '_ {
-    (0..members.len()).filter(|at| members[*at].standing == Standing::Stays)
+/// The indexes of the active brokers.
+pub(super) fn staying(brokers: &[Member]) -> impl Iterator<Item = usize> + Clone + '_ {
+    (0..brokers.len()).filter(|at| brokers[*at].standing == Standing::Stays)
 }
 
-/// How good a placement is.
+/// Computes the cost of a replica placement.
 #[must_use]
-pub fn goal(members: &[Member], holdings: &[Holding]) -> Goal {
-    let scales = Scales::of(members, holdings);
-    let loads = scales.loads(holdings);
-    let leaving = members.iter().zip(&loads).filter(|(member, _)| member.standing == Standing::Leaves);
+pub fn goal(brokers: &[Member], partitions: &[Holding]) -> Goal {
+    let model = Scales::of(brokers, partitions);
+    let loads = model.loads(partitions);
+    let leaving = brokers.iter().zip(&loads).filter(|(broker, _)| broker.standing == Standing::Leaves);
     let each = || loads.iter().copied().enumerate();
     Goal {
         leaving: leaving.map(|(_, load)| load.replicas).sum(),
-        crowded: holdings.iter().map(|holding| scales.crowded(&holding.replicas)).sum(),
-        overfull: each().map(|(at, load)| scales.overfull(at, load)).sum(),
-        uneven: each().map(|(at, load)| scales.uneven(at, load)).sum(),
+        crowded: partitions.iter().map(|partition| model.crowded(&partition.replicas)).sum(),
+        overfull: each().map(|(at, load)| model.overfull(at, load)).sum(),
+        uneven: each().map(|(at, load)| model.uneven(at, load)).sum(),
     }
 }

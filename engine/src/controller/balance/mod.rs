@@ -1,13 +1,13 @@
-//! Where replicas should lie, and which of them have to move: what `ringlog cluster rebalance` and `decommission` go by.
+//! Plans replica moves for `ringlog cluster rebalance` and `ringlog cluster decommission`.
 //!
-//! | file | decides |
+//! | File | Responsibility |
 //! |---|---|
-//! | `goal` | how good a placement is: the one function that every move has to improve |
-//! | `plan` | which replicas go where |
-//! | `exchange` | which two brokers exchange replicas, where no single one can go |
-//! | `steps` | which of them go at the same time, and how long all of it takes |
+//! | `cost` | the cost function that every move must reduce |
+//! | `plan` | the greedy search for moves |
+//! | `swap` | replica swaps between two brokers, for when no single move helps |
+//! | `steps` | grouping moves into batches, and estimating their duration |
 //!
-//! A plan knows brokers and sizes alone, as any of Kafka's brokers tells them, so it holds for each of them.
+//! The planner needs only the brokers and sizes that the Kafka protocol reports, so it works for any Kafka cluster.
 
 mod exchange;
 mod goal;
@@ -22,47 +22,47 @@ pub use steps::{duration, steps};
 
 use crate::base::NodeId;
 
-/// What a broker is to a plan.
+/// How the rebalance planner treats a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// It gives and gets replicas.
+    /// Replicas can move to and from the broker.
     Stays,
-    /// It shall hold none.
+    /// The broker is being decommissioned, so all of its replicas must move.
     Leaves,
-    /// It is out of reach: its replicas wait for it, and it gets no others.
+    /// The broker is unreachable. It keeps its replicas and receives no new ones.
     Away,
 }
 
-/// A broker.
+/// A broker in the rebalance planner's input.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Its id.
+    /// The broker ID.
     pub node: NodeId,
-    /// Where it stands; those without one stand together.
+    /// The broker's rack. All brokers without a rack count as one rack.
     pub rack: Option<String>,
-    /// Bytes that partitions may take on its disk, as [`room`] has it; `None` if that is not known.
+    /// The disk space available to partitions, in bytes, if known. See [`usable_capacity`].
     pub room: Option<u64>,
-    /// What it is to the plan.
+    /// Whether the broker is active, leaving or unreachable.
     pub standing: Standing,
 }
 
-/// A partition.
+/// A partition in the rebalance planner's input.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holding {
-    /// Its brokers, the preferred leader first.
+    /// The assigned brokers, preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// What one replica takes.
+    /// The size of one replica.
     pub bytes: u64,
-    /// It stays as it is: it moves already, or nobody has it to give.
+    /// Whether the partition must not move, because it is already being reassigned or has no replica to copy from.
     pub is_fixed: bool,
-    /// Whether it may have fewer replicas where too few brokers are left.
+    /// Whether the replication factor may be reduced if too few brokers remain.
     pub may_shrink: bool,
 }
 
-/// Of a disk, this much stays free: a hundredth each.
+/// The percentage of each disk that a plan leaves free.
 const FREE_PERCENT: u64 = 10;
 
-/// What partitions may take on a disk of so many bytes, of which so many are free, where they take `held` now.
+/// The bytes that partitions may use on a disk of size `total` with `free` bytes free, if they now use `held` bytes.
 #[must_use]
 pub fn room(total: u64, free: u64, held: u64) -> u64 {
     free.saturating_add(held).saturating_sub(total / 100 * FREE_PERCENT)

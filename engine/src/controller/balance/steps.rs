@@ -1,32 +1,34 @@
-//! Which moves go at the same time, and how long all take: few enough that whoever stops them has little to take back, and that
-//! no broker's disk fills with replicas that come before others have left.
+//! Groups moves into batches and estimates their duration.
+//!
+//! Small batches limit the work that a cancellation discards. They also keep a disk from filling with incoming replicas
+//! before the outgoing ones are removed.
 
 use std::collections::BTreeMap;
 
 use super::{Holding, Move};
 use crate::base::NodeId;
 
-/// Partitions of one step.
+/// The maximum number of partitions in one batch.
 const PARTITIONS_MAX: usize = 50;
 
-/// What a broker gets in one step, unless one partition alone is larger.
+/// The maximum bytes that a broker receives in one batch, unless a single partition is larger.
 const BYTES_MAX: u64 = 8 << 30;
 
-/// The moves in groups, each of which ends before the next begins.
+/// Groups the moves into batches. Each batch must complete before the next one starts.
 #[must_use]
-pub fn steps(holdings: &[Holding], moves: &[Move]) -> Vec<Vec<Move>> {
-    let mut left: Vec<&Move> = moves.iter().collect();
+pub fn steps(partitions: &[Holding], moves: &[Move]) -> Vec<Vec<Move>> {
+    let mut remaining: Vec<&Move> = moves.iter().collect();
     let mut steps = Vec::new();
-    while !left.is_empty() {
+    while !remaining.is_empty() {
         let (mut step, mut given): (Vec<Move>, BTreeMap<NodeId, u64>) = (Vec::new(), BTreeMap::new());
-        left.retain(|one| {
-            let bytes = holdings[one.at].bytes;
-            let has_room = |node: &NodeId| given.get(node).is_none_or(|given| given + bytes <= BYTES_MAX);
-            if step.len() == PARTITIONS_MAX || !added(holdings, one).all(|node| has_room(&node)) {
+        remaining.retain(|planned| {
+            let bytes = partitions[planned.at].bytes;
+            let has_capacity = |node: &NodeId| given.get(node).is_none_or(|given| given + bytes <= BYTES_MAX);
+            if step.len() == PARTITIONS_MAX || !added(partitions, planned).all(|node| has_capacity(&node)) {
                 return true;
             }
-            added(holdings, one).for_each(|node| *given.entry(node).or_default() += bytes);
-            step.push(Move::clone(one));
+            added(partitions, planned).for_each(|node| *given.entry(node).or_default() += bytes);
+            step.push(Move::clone(planned));
             false
         });
         steps.push(step);
@@ -34,22 +36,22 @@ pub fn steps(holdings: &[Holding], moves: &[Move]) -> Vec<Vec<Move>> {
     steps
 }
 
-/// How long the steps take where each broker gives and gets so many bytes a second at most: seconds, rounded up.
+/// The estimated duration in seconds, rounded up, if each broker sends and receives at most `rate` bytes per second.
 #[must_use]
-pub fn duration(holdings: &[Holding], steps: &[Vec<Move>], rate: u64) -> u64 {
-    let one = |step: &Vec<Move>| {
-        let (mut given, mut got): (BTreeMap<NodeId, u64>, BTreeMap<NodeId, u64>) = Default::default();
-        for one in step {
-            for node in added(holdings, one) {
-                *got.entry(node).or_default() += holdings[one.at].bytes;
-                *given.entry(holdings[one.at].replicas[0]).or_default() += holdings[one.at].bytes;
+pub fn duration(partitions: &[Holding], steps: &[Vec<Move>], rate: u64) -> u64 {
+    let peak_bytes = |step: &Vec<Move>| {
+        let (mut given, mut received): (BTreeMap<NodeId, u64>, BTreeMap<NodeId, u64>) = Default::default();
+        for planned in step {
+            for node in added(partitions, planned) {
+                *received.entry(node).or_default() += partitions[planned.at].bytes;
+                *given.entry(partitions[planned.at].replicas[0]).or_default() += partitions[planned.at].bytes;
             }
         }
-        given.into_values().chain(got.into_values()).max().unwrap_or(0)
+        given.into_values().chain(received.into_values()).max().unwrap_or(0)
     };
-    steps.iter().map(one).sum::<u64>().div_ceil(rate.max(1))
+    steps.iter().map(peak_bytes).sum::<u64>().div_ceil(rate.max(1))
 }
 
-fn added<'a>(holdings: &'a [Holding], one: &'a Move) -> impl Iterator<Item = NodeId> + 'a {
-    one.replicas.iter().copied().filter(|node| !holdings[one.at].replicas.contains(node))
+fn added<'a>(partitions: &'a [Holding], planned: &'a Move) -> impl Iterator<Item = NodeId> + 'a {
+    planned.replicas.iter().copied().filter(|node| !partitions[planned.at].replicas.contains(node))
 }

@@ -22,7 +22,7 @@ fn alter(cluster: &mut Cluster, requests: &[AlterConfigs]) -> Vec<Result<(), Ref
 }
 
 #[test]
-fn only_what_changes_becomes_a_record() {
+fn only_changed_settings_produce_records() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 1);
     let target = AlterTarget::Topic("t".into());
@@ -43,7 +43,7 @@ fn only_what_changes_becomes_a_record() {
 }
 
 #[test]
-fn one_refused_alteration_refuses_its_resource_and_no_other() {
+fn an_invalid_setting_fails_only_its_own_resource() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 1);
     cluster.create_named("u", 1);
@@ -62,20 +62,20 @@ fn one_refused_alteration_refuses_its_resource_and_no_other() {
 }
 
 #[test]
-fn naming_something_twice_is_refused() {
+fn duplicate_resources_and_settings_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 1);
     let target = AlterTarget::Topic("t".into());
     let once = of(target.clone(), &[set("retention.ms", "5")]);
     for reply in alter(&mut cluster, &[once.clone(), once]) {
-        assert_eq!(why(reply), Why::InvalidRequest);
+        assert_eq!(error_kind(reply), Why::InvalidRequest);
     }
     let twice = of(target, &[set("retention.ms", "5"), set("retention.ms", "6")]);
-    assert_eq!(why(alter(&mut cluster, &[twice]).pop().unwrap()), Why::InvalidRequest);
+    assert_eq!(error_kind(alter(&mut cluster, &[twice]).pop().unwrap()), Why::InvalidRequest);
 }
 
 #[test]
-fn broker_settings_are_altered_for_one_or_for_all() {
+fn broker_settings_are_altered_per_broker_or_cluster_wide() {
     let mut cluster = Cluster::new(&[]);
     let replies = alter(
         &mut cluster,
@@ -97,7 +97,7 @@ fn broker_settings_are_altered_for_one_or_for_all() {
 }
 
 #[test]
-fn settings_of_groups_keep_to_the_bounds_of_the_broker_and_to_each_other() {
+fn group_settings_must_be_consistent_and_within_broker_bounds() {
     let (session, heartbeat) = ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms");
     let mut cluster = Cluster::new(&[
         ("group.consumer.min.session.timeout.ms", "10000"),
@@ -124,7 +124,7 @@ fn settings_of_groups_keep_to_the_bounds_of_the_broker_and_to_each_other() {
     for id in [String::new(), "g".repeat(1025)] {
         let reply =
             alter(&mut cluster, &[of(AlterTarget::Group(id), &[set(session, "50000")])]).pop().unwrap();
-        assert_eq!(why(reply), Why::InvalidRequest);
+        assert_eq!(error_kind(reply), Why::InvalidRequest);
     }
     assert_eq!(*cluster.image.group_configs(), kept);
     let reply = alter(&mut cluster, &[AlterConfigs { target: group(), alteration: Alteration::All(vec![]) }]);
@@ -133,24 +133,24 @@ fn settings_of_groups_keep_to_the_bounds_of_the_broker_and_to_each_other() {
 }
 
 #[test]
-fn what_a_running_broker_does_not_take_is_an_invalid_request_that_names_all_of_it() {
+fn altering_static_broker_settings_is_rejected_and_lists_them() {
     let mut cluster = Cluster::new(&[]);
     let target = AlterTarget::Broker(NodeId(1));
     let fixed = [set("listeners", "PLAINTEXT://h:1"), set("log.retention.ms", "5"), set("node.id", "2")];
     let refused = alter(&mut cluster, &[of(target.clone(), &fixed)]).pop().unwrap().unwrap_err();
     assert_eq!(refused.why, Why::InvalidRequest);
     assert_eq!(refused.message, "Cannot update these configs dynamically: listeners, node.id");
-    let slip = ("log.retention.mss", "1", Why::InvalidConfig);
-    let cases = [("log.retention.ms", "soon", Why::InvalidRequest), slip];
+    let typo = ("log.retention.mss", "1", Why::InvalidConfig);
+    let cases = [("log.retention.ms", "soon", Why::InvalidRequest), typo];
     for (name, value, expected) in cases {
         let reply = alter(&mut cluster, &[of(target.clone(), &[set(name, value)])]).pop().unwrap();
-        assert_eq!(why(reply), expected, "{name}");
+        assert_eq!(error_kind(reply), expected, "{name}");
     }
     assert!(cluster.image.configs(ConfigResource::Broker(NodeId(1))).unwrap().is_empty());
 }
 
 #[test]
-fn replacing_all_settings_forgets_those_that_are_not_named() {
+fn replacing_all_settings_removes_unlisted_overrides() {
     let mut cluster = Cluster::new(&[]);
     let id = cluster.create_named("t", 1);
     let target = AlterTarget::Topic("t".into());

@@ -1,6 +1,6 @@
 //! Eligible leader replicas, elections that compare logs, and epochs on ISR changes.
 
-use super::membership::life;
+use super::membership::registration;
 use super::*;
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
 
@@ -8,7 +8,7 @@ use crate::base::{LeaderEpoch, Offset, PartitionKey};
 type Log = (i32, i32, i64, i64);
 
 fn with_elr(min_isr: usize) -> (Cluster, PartitionKey) {
-    let (mut cluster, key) = Cluster::of_three();
+    let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.min_isr = min_isr;
     cluster.apply(upgrade_record(&cluster.image, METADATA_VERSION_MAX).as_slice());
     (cluster, key)
@@ -16,7 +16,7 @@ fn with_elr(min_isr: usize) -> (Cluster, PartitionKey) {
 
 /// Brokers 3, 2 and 1 stop in that order.
 fn stop_in_turn(cluster: &mut Cluster) {
-    [3, 2, 1].into_iter().for_each(|node| cluster.fence(&life(node, 1), &[1, 2, 3]));
+    [3, 2, 1].into_iter().for_each(|node| cluster.fence(&registration(node, 1), &[1, 2, 3]));
 }
 
 /// Holds an election in which only the brokers of `logs` are reachable, and returns the leader.
@@ -43,7 +43,7 @@ fn the_greatest_last_epoch_and_log_end_wins() {
         ([(1, 0, 5, 5), (2, -1, 9, 9), (3, -1, 9, 9)], vec![2, 3]),
     ] {
         let (mut cluster, key) = with_elr(2);
-        (1..=3).for_each(|node| cluster.begin(&life(node, 2), false));
+        (1..=3).for_each(|node| cluster.register(&registration(node, 2), false));
         elect(&mut cluster, key, &logs, false);
         assert_eq!(cluster.leader_and_isr(key), (Some(isr[0]), isr), "{logs:?}");
     }
@@ -54,7 +54,7 @@ fn only_a_minority_waits_for_absent_replicas() {
     let logs = [(1, 0, 5, 5), (2, 0, 5, 5)];
     for (up, is_overdue, leader) in [(1, false, None), (1, true, Some(1)), (2, false, Some(1))] {
         let (mut cluster, key) = with_elr(2);
-        cluster.begin(&life(1, 2), false);
+        cluster.register(&registration(1, 2), false);
         assert_eq!(elect(&mut cluster, key, &logs[..up], is_overdue), leader);
     }
 }
@@ -62,10 +62,10 @@ fn only_a_minority_waits_for_absent_replicas() {
 #[test]
 fn no_other_decision_elects_a_restarted_replica() {
     let (mut cluster, key) = with_elr(2);
-    cluster.begin(&life(2, 2), false);
+    cluster.register(&registration(2, 2), false);
     assert_eq!(prefer_records(&cluster.image, |_| true), []);
     assert_eq!(elect_preferred(cluster.cx(), &[("t".into(), 0)]).records, []);
-    cluster.fence(&life(1, 1), &[2]);
+    cluster.fence(&registration(1, 1), &[2]);
     let reorder = Reassign { topic: "t".into(), index: 0, replicas: Some([2, 1, 3].map(NodeId).into()) };
     cluster.apply(&reassign(cluster.cx(), &[reorder], true).records);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 1, 3]));
@@ -91,7 +91,7 @@ fn a_provably_short_replica_never_leads_while_an_eligible_one_is_absent() {
 #[test]
 fn replicas_that_may_all_have_lost_records_wait_for_each_other() {
     let (mut cluster, key) = with_elr(2);
-    (1..=3).for_each(|node| cluster.begin(&life(node, 2), true));
+    (1..=3).for_each(|node| cluster.register(&registration(node, 2), true));
     let logs = [(1, 0, 3, 0), (3, 0, 3, 0), (2, 0, 9, 0)];
     assert_eq!(elect(&mut cluster, key, &logs[..2], true), None);
     assert_eq!(uncleanly(&cluster.image, |_| true, |_| false, |_| true), []);
@@ -100,10 +100,10 @@ fn replicas_that_may_all_have_lost_records_wait_for_each_other() {
 
 #[test]
 fn older_metadata_versions_keep_no_elr() {
-    let (mut cluster, key) = Cluster::of_three();
+    let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.min_isr = 2;
     stop_in_turn(&mut cluster);
-    cluster.begin(&life(1, 2), true);
+    cluster.register(&registration(1, 2), true);
     assert!(cluster.image.to_records().iter().all(|record| record.level() == 1));
     assert_eq!(elect(&mut cluster, key, &[(1, 0, 3, 3), (2, 0, 9, 9), (3, 0, 6, 6)], false), Some(2));
 }
@@ -111,20 +111,20 @@ fn older_metadata_versions_keep_no_elr() {
 #[test]
 fn a_log_from_before_an_unclean_election_does_not_displace_the_isr() {
     let (mut cluster, key) = with_elr(1);
-    [3, 2].into_iter().for_each(|node| cluster.fence(&life(node, 1), &[1]));
+    [3, 2].into_iter().for_each(|node| cluster.fence(&registration(node, 1), &[1]));
     cluster.apply(accept_loss_record(&cluster.image, key, LeaderEpoch(0)).as_slice());
-    cluster.begin(&life(1, 2), false);
+    cluster.register(&registration(1, 2), false);
     assert_eq!(elect(&mut cluster, key, &[(1, 1, 4, 4), (2, -1, 9, 9)], true), Some(1));
 }
 
 #[test]
 fn an_isr_change_does_not_add_a_follower_that_has_restarted_since() {
     let (mut cluster, key) = with_elr(2);
-    cluster.fence(&life(3, 1), &[1, 2]);
-    cluster.begin(&life(3, 2), false);
+    cluster.fence(&registration(3, 1), &[1, 2]);
+    cluster.register(&registration(3, 2), false);
     let expand = [IsrChange::new(&cluster.image, key, LeaderEpoch(0), &[1, 2, 3].map(NodeId))];
     assert_eq!(isr_records(&cluster.image, NodeId(1), &expand).len(), 1);
-    cluster.begin(&life(3, 3), true);
+    cluster.register(&registration(3, 3), true);
     assert_eq!(isr_records(&cluster.image, NodeId(1), &expand), []);
 }
 
@@ -132,8 +132,8 @@ fn an_isr_change_does_not_add_a_follower_that_has_restarted_since() {
 fn an_isr_change_does_not_undo_a_later_change() {
     let (mut cluster, key) = with_elr(2);
     let shrink = [IsrChange::new(&cluster.image, key, LeaderEpoch(0), &[1, 2].map(NodeId))];
-    cluster.fence(&life(2, 1), &[1, 3]);
-    cluster.begin(&life(2, 1), false);
+    cluster.fence(&registration(2, 1), &[1, 3]);
+    cluster.register(&registration(2, 1), false);
     assert_eq!(isr_records(&cluster.image, NodeId(1), &shrink), []);
 }
 
@@ -146,7 +146,7 @@ fn rebuild(cluster: &Cluster, key: PartitionKey, corrupt: i32, source: i32) -> O
 #[test]
 fn a_replica_that_is_being_rebuilt_cannot_be_elected() {
     let (mut cluster, key) = with_elr(2);
-    cluster.fence(&life(3, 1), &[1, 2]);
+    cluster.fence(&registration(3, 1), &[1, 2]);
     assert_eq!(rebuild(&cluster, key, 1, 3), None, "the source is out of sync");
     assert_eq!(rebuild(&cluster, key, 2, 1), None, "a follower keeps the ISR at its minimum");
     cluster.apply(rebuild(&cluster, key, 1, 2).as_slice());

@@ -19,7 +19,7 @@ fn grow(cluster: &mut Cluster, requests: &[GrowTopic]) -> Vec<Result<(), Refused
 }
 
 #[test]
-fn new_partitions_follow_the_old_ones_on_the_emptiest_cores() {
+fn new_partitions_go_to_the_least_loaded_cores() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 1);
     cluster.create_named("u", 1);
@@ -29,40 +29,43 @@ fn new_partitions_follow_the_old_ones_on_the_emptiest_cores() {
     };
     assert_eq!(cores(&cluster, "t").len(), 4);
     assert_eq!(cores(&cluster, "t")[0], CoreId(0), "old partitions stay where they are");
-    assert_eq!(cluster.cores_of(), [3, 3]);
+    assert_eq!(cluster.partitions_per_core(), [3, 3]);
     assert_eq!(grow(&mut cluster, &[placed("t", 6, &[&[1], &[1]])]), [Ok(())]);
     assert_eq!(cores(&cluster, "t").len(), 6);
 }
 
 #[test]
-fn a_count_that_is_no_increase_is_refused() {
+fn the_partition_count_must_increase() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 3);
     for count in [3, 2, 0, -1, i32::MIN, 10_001, i32::MAX] {
         let reply = grow(&mut cluster, &[wanted("t", count)]).pop().unwrap();
-        assert_eq!(why(reply), Why::InvalidPartitions, "{count}");
+        assert_eq!(error_kind(reply), Why::InvalidPartitions, "{count}");
     }
     cluster.create_named(FIXED, 50);
-    assert_eq!(why(grow(&mut cluster, &[wanted(FIXED, 51)]).pop().unwrap()), Why::InvalidPartitions);
-    assert_eq!(why(grow(&mut cluster, &[wanted("gone", 4)]).pop().unwrap()), Why::UnknownTopicOrPartition);
+    assert_eq!(error_kind(grow(&mut cluster, &[wanted(FIXED, 51)]).pop().unwrap()), Why::InvalidPartitions);
+    assert_eq!(
+        error_kind(grow(&mut cluster, &[wanted("gone", 4)]).pop().unwrap()),
+        Why::UnknownTopicOrPartition
+    );
     assert_eq!(cluster.image.topic("t").unwrap().partitions.len(), 3);
 }
 
 #[test]
-fn assignments_must_be_one_for_each_new_partition_on_brokers_that_exist() {
+fn each_new_partition_needs_an_assignment_to_existing_brokers() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("t", 1);
     let bad: [&[&[i32]]; 6] =
         [&[], &[&[1]], &[&[1], &[1], &[1]], &[&[1], &[2]], &[&[1], &[]], &[&[1], &[1, 1]]];
     for nodes in bad {
         let reply = grow(&mut cluster, &[placed("t", 3, nodes)]).pop().unwrap();
-        assert_eq!(why(reply), Why::InvalidReplicaAssignment, "{nodes:?}");
+        assert_eq!(error_kind(reply), Why::InvalidReplicaAssignment, "{nodes:?}");
     }
     assert_eq!(cluster.image.topic("t").unwrap().partitions.len(), 1);
 }
 
 #[test]
-fn each_topic_is_grown_or_refused_by_itself_and_at_most_once() {
+fn topics_fail_independently_and_duplicates_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     for name in ["a", "b", "c"] {
         cluster.create_named(name, 1);
@@ -75,7 +78,7 @@ fn each_topic_is_grown_or_refused_by_itself_and_at_most_once() {
 }
 
 #[test]
-fn growing_stays_within_the_limits_of_a_request_and_of_the_cores() {
+fn adding_partitions_respects_request_and_core_limits() {
     let mut cluster = Cluster::new(&[]);
     for name in ["a", "b", "c"] {
         cluster.create_named(name, 1);
@@ -83,9 +86,9 @@ fn growing_stays_within_the_limits_of_a_request_and_of_the_cores() {
     let requests = [wanted("a", 10_000), wanted("b", 10_000), wanted("c", 5)];
     let decision = grow_topics(cluster.cx(), &requests, &[FIXED], true);
     assert_eq!(decision.records, [], "only validated");
-    assert_eq!(why(decision.replies.into_iter().next_back().unwrap()), Why::PolicyViolation);
+    assert_eq!(error_kind(decision.replies.into_iter().next_back().unwrap()), Why::PolicyViolation);
     grow(&mut cluster, &requests);
     cluster.create_named("d", 10_000);
     cluster.create_named("e", 9_000);
-    assert_eq!(why(grow(&mut cluster, &[wanted("e", 10_000)]).pop().unwrap()), Why::PolicyViolation);
+    assert_eq!(error_kind(grow(&mut cluster, &[wanted("e", 10_000)]).pop().unwrap()), Why::PolicyViolation);
 }

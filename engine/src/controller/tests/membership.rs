@@ -1,11 +1,11 @@
-//! Brokers begin their lives, and end them.
+//! Broker registration and fencing.
 
 use super::*;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, PartitionState};
 
-pub(super) fn life(node: i32, number: u128) -> Life {
+pub(super) fn registration(node: i32, number: u128) -> Life {
     let (directory, incarnation) = (Uuid::from_u128(node as u128), Uuid::from_u128(number));
     Life {
         cluster: Uuid::from_u128(1),
@@ -18,9 +18,9 @@ pub(super) fn life(node: i32, number: u128) -> Life {
 }
 
 impl Cluster {
-    pub(super) fn begin(&mut self, life: &Life, is_relaxed: bool) {
+    pub(super) fn register(&mut self, registration: &Life, is_relaxed: bool) {
         loop {
-            let records = register_records(&self.image, life, |_| is_relaxed, |_| false);
+            let records = register_records(&self.image, registration, |_| is_relaxed, |_| false);
             if records.is_empty() {
                 return;
             }
@@ -28,9 +28,10 @@ impl Cluster {
         }
     }
 
-    pub(super) fn fence(&mut self, life: &Life, reachable: &[i32]) {
-        let is_there = |node: NodeId| reachable.contains(&node.0);
-        let records = fence_records(&self.image, life.node, life.session.incarnation, is_there);
+    pub(super) fn fence(&mut self, registration: &Life, reachable: &[i32]) {
+        let is_reachable = |node: NodeId| reachable.contains(&node.0);
+        let records =
+            fence_records(&self.image, registration.node, registration.session.incarnation, is_reachable);
         self.apply(&records);
     }
 
@@ -55,12 +56,12 @@ impl Cluster {
         self.apply(&records);
     }
 
-    /// Three brokers, and a partition that all of them have, led by the first.
-    pub(super) fn of_three() -> (Cluster, PartitionKey) {
+    /// Three brokers and one partition that is replicated on all of them and led by broker 1.
+    pub(super) fn with_three_brokers() -> (Cluster, PartitionKey) {
         let mut cluster = Cluster::new(&[("node.id", "1")]);
-        (1..=3).for_each(|node| cluster.begin(&life(node, 1), false));
-        let asked = CreateTopic { replication_factor: 3, ..asked("t", 1) };
-        let key = PartitionKey { topic: cluster.create_one(asked).unwrap().id, index: 0 };
+        (1..=3).for_each(|node| cluster.register(&registration(node, 1), false));
+        let request = CreateTopic { replication_factor: 3, ..topic_request("t", 1) };
+        let key = PartitionKey { topic: cluster.create_one(request).unwrap().id, index: 0 };
         assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2, 3]));
         (cluster, key)
     }
@@ -76,69 +77,69 @@ impl Cluster {
 }
 
 #[test]
-fn an_in_sync_replica_that_can_be_reached_leads_instead_of_a_broker_that_is_gone() {
-    let (mut cluster, key) = Cluster::of_three();
-    cluster.fence(&life(1, 1), &[3]);
+fn a_reachable_isr_member_replaces_a_fenced_leader() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    cluster.fence(&registration(1, 1), &[3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![2, 3]));
     assert_eq!(cluster.state(key).leader_epoch, LeaderEpoch(1));
-    cluster.fence(&life(3, 1), &[]);
-    assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 3]), "it has all that was acknowledged");
-    cluster.begin(&life(1, 2), false);
-    assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 3]), "it may lack something");
-    cluster.begin(&life(3, 2), false);
+    cluster.fence(&registration(3, 1), &[]);
+    assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 3]), "broker 3 has all acknowledged records");
+    cluster.register(&registration(1, 2), false);
+    assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 3]), "broker 1 may lack records");
+    cluster.register(&registration(3, 2), false);
     cluster.elect(&[1, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![3]));
     assert_eq!(
         fence_records(&cluster.image, NodeId(3), Uuid::from_u128(1), |_| true),
         [],
-        "that life is over"
+        "a stale incarnation cannot be fenced"
     );
 }
 
 #[test]
-fn a_broker_is_fenced_in_one_step_and_may_register_the_same_life_again() {
-    let (mut cluster, key) = Cluster::of_three();
+fn a_broker_is_fenced_in_one_batch_and_may_register_the_same_incarnation_again() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
     let fence = |cluster: &Cluster| fence_records(&cluster.image, NodeId(1), Uuid::from_u128(1), |_| true);
     let records = fence(&cluster);
-    assert!(ends_life(&records) && !ends_life(&records[..1]), "the partitions come first");
+    assert!(ends_life(&records) && !ends_life(&records[..1]), "partition changes come first");
     cluster.apply(&records);
-    assert!(ends_life(&fence(&cluster)), "nothing is left to do");
-    cluster.begin(&life(1, 1), false);
+    assert!(ends_life(&fence(&cluster)), "the broker is already fenced");
+    cluster.register(&registration(1, 1), false);
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2, 3]));
-    assert_ne!(fence(&cluster), [], "who went on until nothing is left would fence it once more");
+    assert_ne!(fence(&cluster), [], "another call would fence the broker again");
 }
 
 #[test]
-fn a_broker_that_restarts_at_once_stays_in_sync_unless_its_topic_does_not_flush() {
+fn a_quickly_restarted_broker_stays_in_the_isr_unless_the_topic_is_relaxed() {
     for (is_relaxed, leader, isr) in [(false, Some(1), vec![1, 2, 3]), (true, Some(2), vec![2, 3])] {
-        let (mut cluster, key) = Cluster::of_three();
+        let (mut cluster, key) = Cluster::with_three_brokers();
         let epoch = cluster.state(key).leader_epoch;
-        cluster.begin(&life(1, 2), is_relaxed);
+        cluster.register(&registration(1, 2), is_relaxed);
         cluster.elect(&[1, 2, 3]);
         assert_eq!(cluster.leader_and_isr(key), (leader, isr));
-        assert!(cluster.state(key).leader_epoch > epoch, "no epoch outlives a process");
+        assert!(cluster.state(key).leader_epoch > epoch, "a restart bumps the leader epoch");
     }
 }
 
 #[test]
-fn a_partition_that_nobody_leads_is_led_as_soon_as_an_in_sync_replica_is_there() {
-    let (mut cluster, key) = Cluster::of_three();
-    // Nobody else can be reached in the moment in which the leader is missed.
-    cluster.fence(&life(1, 1), &[]);
+fn a_leaderless_partition_elects_an_isr_member_once_one_is_reachable() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    // No other broker is reachable when the leader is fenced.
+    cluster.fence(&registration(1, 1), &[]);
     cluster.elect(&[]);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2, 3]));
     cluster.elect(&[1, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![3]), "broker 1 is fenced");
     assert_eq!(cluster.state(key).leader_epoch, LeaderEpoch(2));
-    assert_eq!(pending_elections(&cluster.image, |_| true), [], "it has a leader");
+    assert_eq!(pending_elections(&cluster.image, |_| true), [], "the partition has a leader");
 }
 
 #[test]
-fn a_broker_that_dies_again_while_it_begins_takes_no_partition_with_it() {
+fn a_crash_during_registration_does_not_block_elections() {
     for is_relaxed in [false, true] {
-        let (mut cluster, key) = Cluster::of_three();
-        // Its last life has ended, and the next one never begins.
-        let records = register_records(&cluster.image, &life(1, 2), |_| is_relaxed, |_| false);
+        let (mut cluster, key) = Cluster::with_three_brokers();
+        // The previous incarnation is fenced, but the new one never finishes registering.
+        let records = register_records(&cluster.image, &registration(1, 2), |_| is_relaxed, |_| false);
         cluster.apply(&records);
         assert_eq!(cluster.leader_and_isr(key).0, None);
         cluster.elect(&[2, 3]);
@@ -147,24 +148,28 @@ fn a_broker_that_dies_again_while_it_begins_takes_no_partition_with_it() {
 }
 
 #[test]
-fn a_fenced_broker_is_given_no_new_partitions_by_itself_either() {
-    let (mut cluster, old) = Cluster::of_three();
-    // The decisions here are those of broker 1.
-    cluster.fence(&life(1, 1), &[2, 3]);
-    let two = CreateTopic { replication_factor: 2, ..asked("two", 4) };
+fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
+    let (mut cluster, old) = Cluster::with_three_brokers();
+    // Broker 1 is also the broker that places the partitions.
+    cluster.fence(&registration(1, 1), &[2, 3]);
+    let two = CreateTopic { replication_factor: 2, ..topic_request("two", 4) };
     let topic = cluster.create_one(two).unwrap().id;
     for index in 0..4 {
         let state = cluster.state(PartitionKey { topic, index });
         assert!(!state.replicas.contains(&NodeId(1)), "{state:?}");
     }
-    let three = CreateTopic { replication_factor: 3, ..asked("three", 1) };
-    assert_eq!(why(cluster.create_one(three)), Why::InvalidReplicationFactor);
-    cluster.fence(&life(2, 1), &[3]);
-    cluster.fence(&life(3, 1), &[]);
-    assert_eq!(why(cluster.create_one(asked("one", 1))), Why::InvalidReplicationFactor, "nobody is there");
-    // Where one leads in name only, another one replaces it.
-    let (mut cluster, key) = Cluster::of_three();
-    let session = BrokerSession { is_fenced: true, ..life(1, 1).session };
+    let three = CreateTopic { replication_factor: 3, ..topic_request("three", 1) };
+    assert_eq!(error_kind(cluster.create_one(three)), Why::InvalidReplicationFactor);
+    cluster.fence(&registration(2, 1), &[3]);
+    cluster.fence(&registration(3, 1), &[]);
+    assert_eq!(
+        error_kind(cluster.create_one(topic_request("one", 1))),
+        Why::InvalidReplicationFactor,
+        "no broker is live"
+    );
+    // An election replaces a fenced broker that is still recorded as the leader.
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    let session = BrokerSession { is_fenced: true, ..registration(1, 1).session };
     cluster.apply(&[MetadataRecord::BrokerSession { node: NodeId(1), session }]);
     cluster.elect(&[2, 3]);
     assert_eq!((key, cluster.leader_and_isr(key)), (old, (Some(2), vec![2, 3])));
@@ -172,13 +177,13 @@ fn a_fenced_broker_is_given_no_new_partitions_by_itself_either() {
 
 #[test]
 fn a_topic_grows_only_while_all_its_replicas_find_a_broker() {
-    let (mut cluster, key) = Cluster::of_three();
+    let (mut cluster, key) = Cluster::with_three_brokers();
     let wanted = [GrowTopic { name: "t".into(), partitions: 4, assignments: None }];
-    cluster.fence(&life(3, 1), &[1, 2]);
+    cluster.fence(&registration(3, 1), &[1, 2]);
     let refused = grow_topics(cluster.cx(), &wanted, &[], false);
     assert_eq!(refused.records, []);
-    assert_eq!(why(refused.replies.into_iter().next().unwrap()), Why::InvalidReplicationFactor);
-    cluster.begin(&life(3, 2), false);
+    assert_eq!(error_kind(refused.replies.into_iter().next().unwrap()), Why::InvalidReplicationFactor);
+    cluster.register(&registration(3, 2), false);
     let grown = grow_topics(cluster.cx(), &wanted, &[], false);
     cluster.apply(&grown.records);
     let last = PartitionKey { index: 3, ..key };
@@ -186,69 +191,74 @@ fn a_topic_grows_only_while_all_its_replicas_find_a_broker() {
 }
 
 #[test]
-fn a_broker_that_may_lack_records_is_out_of_sync_also_where_it_was_fenced_before_it_is_back() {
+fn an_already_fenced_broker_leaves_the_isr_if_it_may_have_lost_records() {
     for (may_lack, leader, isr) in [(false, Some(1), vec![1, 2, 3]), (true, Some(2), vec![2, 3])] {
-        let (mut cluster, key) = Cluster::of_three();
-        // Nobody was there to lead, so it stayed in sync.
-        cluster.fence(&life(1, 1), &[]);
-        cluster.begin(&life(1, 2), may_lack);
+        let (mut cluster, key) = Cluster::with_three_brokers();
+        // Broker 1 stays in the ISR because no other broker can take over.
+        cluster.fence(&registration(1, 1), &[]);
+        cluster.register(&registration(1, 2), may_lack);
         cluster.elect(&[1, 2, 3]);
         assert_eq!(cluster.leader_and_isr(key), (leader, isr));
     }
-    // The same life comes back: it has what it had.
-    let (mut cluster, key) = Cluster::of_three();
-    cluster.fence(&life(1, 1), &[]);
-    cluster.begin(&life(1, 1), true);
+    // The same incarnation registers again, so it has lost no records.
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    cluster.fence(&registration(1, 1), &[]);
+    cluster.register(&registration(1, 1), true);
     cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2, 3]));
 }
 
 #[test]
-fn what_a_broker_may_have_lost_it_keeps_where_nobody_else_is_in_sync() {
-    let (mut cluster, key) = Cluster::of_three();
-    cluster.fence(&life(2, 1), &[1, 3]);
-    cluster.fence(&life(3, 1), &[1]);
-    cluster.begin(&life(1, 2), true);
+fn the_last_isr_member_leads_again_even_if_it_may_have_lost_records() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    cluster.fence(&registration(2, 1), &[1, 3]);
+    cluster.fence(&registration(3, 1), &[1]);
+    cluster.register(&registration(1, 2), true);
     cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1]));
 }
 
 #[test]
-fn another_broker_leads_what_its_leader_cannot_write() {
-    let (mut cluster, key) = Cluster::of_three();
-    let give_up = |cluster: &Cluster, leader: i32, there: &[i32]| {
-        give_up_records(&cluster.image, NodeId(leader), &[key], |node| there.contains(&node.0))
+fn leadership_moves_when_the_leader_cannot_write() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    let give_up = |cluster: &Cluster, leader: i32, reachable: &[i32]| {
+        give_up_records(&cluster.image, NodeId(leader), &[key], |node| reachable.contains(&node.0))
     };
-    assert_eq!(give_up(&cluster, 2, &[1, 2, 3]), [], "it leads nothing here");
-    assert_eq!(give_up(&cluster, 1, &[1]), [], "nobody else is there");
+    assert_eq!(give_up(&cluster, 2, &[1, 2, 3]), [], "broker 2 is not the leader");
+    assert_eq!(give_up(&cluster, 1, &[1]), [], "no other broker is available");
     let records = give_up(&cluster, 1, &[1, 3]);
     cluster.apply(&records);
     assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![2, 3]));
 }
 
 #[test]
-fn a_leader_says_who_is_in_sync_while_it_leads() {
-    let (mut cluster, key) = Cluster::of_three();
-    let wish = |image: &Image, epoch| [IsrChange::new(image, key, LeaderEpoch(epoch), &[1, 2].map(NodeId))];
-    assert_eq!(isr_records(&cluster.image, NodeId(1), &wish(&cluster.image, 3)), [], "under another epoch");
-    assert_eq!(isr_records(&cluster.image, NodeId(2), &wish(&cluster.image, 0)), [], "not the leader");
-    let records = isr_records(&cluster.image, NodeId(1), &wish(&cluster.image, 0));
+fn only_the_current_leader_can_change_the_isr() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    let isr_change =
+        |image: &Image, epoch| [IsrChange::new(image, key, LeaderEpoch(epoch), &[1, 2].map(NodeId))];
+    assert_eq!(
+        isr_records(&cluster.image, NodeId(1), &isr_change(&cluster.image, 3)),
+        [],
+        "wrong leader epoch"
+    );
+    assert_eq!(isr_records(&cluster.image, NodeId(2), &isr_change(&cluster.image, 0)), [], "not the leader");
+    let records = isr_records(&cluster.image, NodeId(1), &isr_change(&cluster.image, 0));
     cluster.apply(&records);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2]));
-    cluster.fence(&life(2, 1), &[1]);
+    cluster.fence(&registration(2, 1), &[1]);
     assert_eq!(
-        isr_records(&cluster.image, NodeId(1), &wish(&cluster.image, 0)),
+        isr_records(&cluster.image, NodeId(1), &isr_change(&cluster.image, 0)),
         [],
-        "nobody reaches broker 2"
+        "broker 2 is fenced"
     );
 }
 
 #[test]
-fn the_first_replica_leads_again_once_it_is_steady_and_in_sync() {
-    let (mut cluster, key) = Cluster::of_three();
-    cluster.fence(&life(1, 1), &[2, 3]);
-    cluster.begin(&life(1, 2), false);
-    assert_eq!(prefer_records(&cluster.image, |_| true), [], "it is not in sync");
+fn the_preferred_leader_is_restored_once_it_is_stable_and_in_sync() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    cluster.fence(&registration(1, 1), &[2, 3]);
+    cluster.register(&registration(1, 2), false);
+    assert_eq!(prefer_records(&cluster.image, |_| true), [], "broker 1 is not in the ISR");
     let all = [1, 2, 3].map(NodeId).to_vec();
     let records = isr_records(
         &cluster.image,
@@ -256,32 +266,32 @@ fn the_first_replica_leads_again_once_it_is_steady_and_in_sync() {
         &[IsrChange::new(&cluster.image, key, cluster.state(key).leader_epoch, &all)],
     );
     cluster.apply(&records);
-    assert_eq!(prefer_records(&cluster.image, |_| false), [], "it has just come");
+    assert_eq!(prefer_records(&cluster.image, |_| false), [], "broker 1 is not stable yet");
     let records = prefer_records(&cluster.image, |_| true);
     cluster.apply(&records);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2, 3]));
 }
 
 #[test]
-fn partitions_placed_by_hand_have_as_many_replicas_as_each_other() {
-    let (mut cluster, key) = Cluster::of_three();
+fn manual_assignments_must_have_equal_replica_counts() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
     let on = |nodes: &[i32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
-    let by_hand = |second: &[i32]| CreateTopic {
+    let manual = |second: &[i32]| CreateTopic {
         partitions: -1,
         replication_factor: -1,
         assignments: vec![(0, on(&[1, 2])), (1, on(second))],
         ..CreateTopic::with_defaults("by-hand")
     };
-    assert_eq!(why(cluster.create_one(by_hand(&[3]))), Why::InvalidReplicaAssignment);
-    assert_eq!(cluster.create_one(by_hand(&[3, 1])).unwrap().replication_factor, 2);
+    assert_eq!(error_kind(cluster.create_one(manual(&[3]))), Why::InvalidReplicaAssignment);
+    assert_eq!(cluster.create_one(manual(&[3, 1])).unwrap().replication_factor, 2);
     assert_eq!(cluster.state(key).replicas.len(), 3);
 }
 
 #[test]
-fn a_broker_with_another_directory_is_in_sync_with_nothing_that_others_have() {
-    let (mut cluster, key) = Cluster::of_three();
+fn a_broker_with_a_new_directory_leaves_the_isr_of_replicated_partitions() {
+    let (mut cluster, key) = Cluster::with_three_brokers();
     let alone = PartitionKey { topic: cluster.create_named("alone", 1), index: 0 };
-    let by_hand = MetadataRecord::PartitionChanged {
+    let manual = MetadataRecord::PartitionChanged {
         key: alone,
         state: PartitionState {
             replicas: vec![NodeId(3)],
@@ -291,32 +301,32 @@ fn a_broker_with_another_directory_is_in_sync_with_nothing_that_others_have() {
             ..cluster.state(alone).clone()
         },
     };
-    cluster.apply(&[by_hand]);
-    // Nobody is there to lead instead.
-    (1..=3).for_each(|node| cluster.fence(&life(node, 1), &[]));
+    cluster.apply(&[manual]);
+    // No broker is available to take over.
+    (1..=3).for_each(|node| cluster.fence(&registration(node, 1), &[]));
     assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2, 3]));
-    let mut exchanged = life(3, 2);
-    exchanged.session.directory = Uuid::from_u128(33);
-    cluster.begin(&exchanged, false);
-    assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2]), "it has none of it");
-    assert_eq!(cluster.leader_and_isr(alone), (Some(3), vec![3]), "nobody else ever had it");
-    cluster.begin(&life(2, 2), false);
+    let mut replaced = registration(3, 2);
+    replaced.session.directory = Uuid::from_u128(33);
+    cluster.register(&replaced, false);
+    assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2]), "the new directory has no records");
+    assert_eq!(cluster.leader_and_isr(alone), (Some(3), vec![3]), "the only replica restarts empty");
+    cluster.register(&registration(2, 2), false);
     cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]));
 }
 
 #[test]
-fn a_broker_is_forgotten_once_it_holds_nothing_and_is_gone() {
-    let (mut cluster, _) = Cluster::of_three();
-    cluster.begin(&life(4, 1), false);
-    let said = |cluster: &Cluster, node: i32| {
+fn a_broker_can_be_unregistered_once_it_is_empty_and_fenced() {
+    let (mut cluster, _) = Cluster::with_three_brokers();
+    cluster.register(&registration(4, 1), false);
+    let error_message = |cluster: &Cluster, node: i32| {
         unregister(&cluster.image, NodeId(node), &[NodeId(1), NodeId(2)]).expect_err("refused").message
     };
-    assert!(said(&cluster, 3).contains("holds replicas of 1 partition(s), of topic t first"));
-    assert!(said(&cluster, 4).contains("is running"));
-    assert!(said(&cluster, 5).contains("there is no broker 5"));
-    cluster.fence(&life(4, 1), &[]);
-    let gone = unregister(&cluster.image, NodeId(4), &[]).expect("nothing holds it");
+    assert!(error_message(&cluster, 3).contains("holds replicas of 1 partition(s), including topic t"));
+    assert!(error_message(&cluster, 4).contains("is running"));
+    assert!(error_message(&cluster, 5).contains("there is no broker 5"));
+    cluster.fence(&registration(4, 1), &[]);
+    let gone = unregister(&cluster.image, NodeId(4), &[]).expect("the broker is fenced and empty");
     cluster.apply(&gone);
     assert_eq!((cluster.image.broker(NodeId(4)), cluster.image.session(NodeId(4))), (None, None));
 }

@@ -1,4 +1,4 @@
-//! Decisions on requests that a client may send, each applied to the image that it was made on.
+//! Controller tests. Each decision's records are applied to the image that the decision was based on.
 
 mod alter;
 mod elections;
@@ -40,7 +40,7 @@ impl Cluster {
         Context { image: &self.image, settings: &self.settings, cores: self.cores }
     }
 
-    /// Applies records: every decision's must fit.
+    /// Applies records to the image, and panics if one is invalid.
     fn apply(&mut self, records: &[MetadataRecord]) {
         let mut records = records.to_vec();
         prune_elr(&self.image, &mut records, |_| self.min_isr);
@@ -65,11 +65,11 @@ impl Cluster {
     }
 
     fn create_named(&mut self, name: &str, partitions: i32) -> TopicId {
-        self.create_one(asked(name, partitions)).unwrap().id
+        self.create_one(topic_request(name, partitions)).unwrap().id
     }
 
-    /// Partitions of each core.
-    fn cores_of(&self) -> Vec<usize> {
+    /// The number of partitions on each core.
+    fn partitions_per_core(&self) -> Vec<usize> {
         let mut counts = BTreeMap::new();
         for partition in self.image.topics().flat_map(|t| &t.partitions) {
             *counts.entry(partition.core.0).or_default() += 1;
@@ -78,11 +78,11 @@ impl Cluster {
     }
 }
 
-fn asked(name: &str, partitions: i32) -> CreateTopic {
+fn topic_request(name: &str, partitions: i32) -> CreateTopic {
     CreateTopic { partitions, ..CreateTopic::with_defaults(name) }
 }
 
-fn why<T: std::fmt::Debug>(reply: Result<T, Refused>) -> Why {
+fn error_kind<T: std::fmt::Debug>(reply: Result<T, Refused>) -> Why {
     reply.expect_err("refused").why
 }
 

@@ -1,18 +1,18 @@
-//! Brokers stand in racks, and some are closed for new replicas.
+//! Rack-aware placement and cordoned brokers.
 
 use std::collections::BTreeSet;
 
-use super::membership::life;
+use super::membership::registration;
 use super::*;
 use crate::base::{LeaderEpoch, PartitionKey};
 
-/// Brokers 1, 2 … in these racks.
-fn standing_in(racks: &[&str]) -> Cluster {
+/// A cluster with one broker per item of `racks`, numbered from 1.
+fn with_racks(racks: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(&[("node.id", "1")]);
     for (node, rack) in (1..).zip(racks) {
-        let mut life = life(node, 1);
-        life.broker.rack = Some((*rack).to_owned());
-        cluster.begin(&life, false);
+        let mut member = registration(node, 1);
+        member.broker.rack = Some((*rack).to_owned());
+        cluster.register(&member, false);
     }
     cluster
 }
@@ -22,9 +22,9 @@ fn cordon(cluster: &mut Cluster, node: i32) {
     cluster.apply(&[MetadataRecord::ConfigSet { resource, name: CORDONED.into(), value: "*".into() }]);
 }
 
-/// The brokers of each partition of a new topic.
+/// Creates a topic and returns the replicas of each partition.
 fn placed(cluster: &mut Cluster, name: &str, partitions: i32, replication_factor: i16) -> Vec<Vec<i32>> {
-    cluster.create_one(CreateTopic { replication_factor, ..asked(name, partitions) }).unwrap();
+    cluster.create_one(CreateTopic { replication_factor, ..topic_request(name, partitions) }).unwrap();
     let topic = cluster.image.topic(name).unwrap();
     topic.partitions.iter().map(|p| p.replicas.iter().map(|node| node.0).collect()).collect()
 }
@@ -32,7 +32,7 @@ fn placed(cluster: &mut Cluster, name: &str, partitions: i32, replication_factor
 #[test]
 fn replicas_lie_in_different_racks_and_every_broker_leads_its_share() {
     let racks = ["a", "a", "a", "b", "b", "c"];
-    let mut cluster = standing_in(&racks);
+    let mut cluster = with_racks(&racks);
     let all = placed(&mut cluster, "t", 60, 3);
     for replicas in &all {
         let used: BTreeSet<&str> = replicas.iter().map(|node| racks[*node as usize - 1]).collect();
@@ -47,15 +47,15 @@ fn replicas_lie_in_different_racks_and_every_broker_leads_its_share() {
 
 #[test]
 fn an_internal_topic_gets_its_replicas_in_other_racks_first() {
-    let mut cluster = standing_in(&["a", "a", "b"]);
-    let topic = cluster.create_one(asked("t", 1)).unwrap().id;
+    let mut cluster = with_racks(&["a", "a", "b"]);
+    let topic = cluster.create_one(topic_request("t", 1)).unwrap().id;
     let key = PartitionKey { topic, index: 0 };
     let mut state = cluster.image.partition(key).unwrap().clone();
     (state.replicas, state.isr) = (vec![NodeId(1)], vec![NodeId(1)]);
     (state.leader, state.leader_epoch) = (Some(NodeId(1)), LeaderEpoch(1));
     state.partition_epoch += 1;
     cluster.apply(&[MetadataRecord::PartitionChanged { key, state }]);
-    let record = raise_replication(cluster.cx(), "t", 2).expect("it lacks one");
+    let record = raise_replication(cluster.cx(), "t", 2).expect("the partition needs a second replica");
     cluster.apply(&[record]);
     let mut replicas = cluster.image.partition(key).unwrap().replicas.clone();
     replicas.sort_unstable();
@@ -64,24 +64,24 @@ fn an_internal_topic_gets_its_replicas_in_other_racks_first() {
 
 #[test]
 fn a_cordoned_broker_gets_only_what_is_given_to_it_by_name() {
-    let mut cluster = standing_in(&["a", "b", "c"]);
+    let mut cluster = with_racks(&["a", "b", "c"]);
     cordon(&mut cluster, 3);
     let all = placed(&mut cluster, "t", 10, 2);
     assert!(all.iter().all(|replicas| !replicas.contains(&3)), "{all:?}");
-    let three = CreateTopic { replication_factor: 3, ..asked("u", 1) };
-    assert_eq!(why(cluster.create_one(three)), Why::InvalidReplicationFactor);
+    let three = CreateTopic { replication_factor: 3, ..topic_request("u", 1) };
+    assert_eq!(error_kind(cluster.create_one(three)), Why::InvalidReplicationFactor);
     assert_eq!(cluster.cx().internal_replication(3), 2);
     assert_eq!(raise_replication(cluster.cx(), "t", 3), None);
     let by_name = CreateTopic { assignments: vec![(0, vec![NodeId(3)])], ..CreateTopic::with_defaults("v") };
-    cluster.create_one(by_name).expect("somebody wants it there");
+    cluster.create_one(by_name).expect("a manual assignment may use a cordoned broker");
 }
 
 #[test]
-fn who_comes_with_the_id_of_a_cordoned_broker_that_was_removed_is_open() {
-    let mut cluster = standing_in(&["a", "b"]);
+fn unregistering_a_broker_removes_its_cordon() {
+    let mut cluster = with_racks(&["a", "b"]);
     cordon(&mut cluster, 2);
-    cluster.fence(&life(2, 1), &[1]);
-    let gone = unregister(&cluster.image, NodeId(2), &[NodeId(1)]).expect("it holds nothing");
+    cluster.fence(&registration(2, 1), &[1]);
+    let gone = unregister(&cluster.image, NodeId(2), &[NodeId(1)]).expect("the broker has no replicas");
     cluster.apply(&gone);
     assert!(!is_cordoned(&cluster.image, NodeId(2)));
 }

@@ -1,6 +1,6 @@
-//! Replicas go to other brokers.
+//! Partition reassignment.
 
-use super::membership::life;
+use super::membership::registration;
 use super::*;
 use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 
@@ -16,7 +16,7 @@ impl Cluster {
         decision.replies.pop().unwrap()
     }
 
-    /// The leader says who is in sync, and then the controller looks.
+    /// Applies an ISR change from the leader, then completes any reassignments that are ready.
     fn in_sync(&mut self, key: PartitionKey, ids: &[i32]) {
         let (leader, epoch) = (self.state(key).leader.unwrap(), self.state(key).leader_epoch);
         self.apply(&isr_records(
@@ -33,16 +33,16 @@ impl Cluster {
     }
 }
 
-/// Broker 4 has nothing yet.
-fn of_four() -> (Cluster, PartitionKey) {
-    let (mut cluster, key) = Cluster::of_three();
-    cluster.begin(&life(4, 1), false);
+/// Four brokers and one partition on brokers 1 to 3.
+fn with_four_brokers() -> (Cluster, PartitionKey) {
+    let (mut cluster, key) = Cluster::with_three_brokers();
+    cluster.register(&registration(4, 1), false);
     (cluster, key)
 }
 
 #[test]
 fn old_replicas_stay_until_the_new_ones_are_in_sync() {
-    let (mut cluster, key) = of_four();
+    let (mut cluster, key) = with_four_brokers();
     cluster.reassign(Some(&[4, 2, 3]), false).unwrap();
     let state = cluster.state(key);
     assert_eq!((state.adding(), state.removing(), state.replication_factor()), (nodes(&[4]), nodes(&[1]), 3));
@@ -50,7 +50,7 @@ fn old_replicas_stay_until_the_new_ones_are_in_sync() {
         (cluster.replicas(key), cluster.leader_and_isr(key)),
         (vec![4, 2, 3, 1], (Some(1), vec![2, 3, 1]))
     );
-    assert_eq!(finish_moves(cluster.cx()), [], "it has nothing yet");
+    assert_eq!(finish_moves(cluster.cx()), [], "broker 4 has not caught up");
     let epoch = cluster.state(key).leader_epoch;
     cluster.in_sync(key, &[1, 2, 3, 4]);
     assert_eq!(
@@ -62,9 +62,9 @@ fn old_replicas_stay_until_the_new_ones_are_in_sync() {
 }
 
 #[test]
-fn a_move_that_is_taken_back_leaves_everything_as_it_was() {
-    let (mut cluster, key) = of_four();
-    assert_eq!(why(cluster.reassign(None, true)), Why::NoReassignmentInProgress);
+fn cancelling_a_reassignment_restores_the_original_replicas() {
+    let (mut cluster, key) = with_four_brokers();
+    assert_eq!(error_kind(cluster.reassign(None, true)), Why::NoReassignmentInProgress);
     cluster.reassign(Some(&[4, 3]), true).unwrap();
     cluster.reassign(Some(&[3, 4]), true).unwrap();
     assert_eq!(cluster.replicas(key), [3, 4, 1, 2]);
@@ -73,36 +73,33 @@ fn a_move_that_is_taken_back_leaves_everything_as_it_was() {
         (cluster.replicas(key), cluster.leader_and_isr(key)),
         (vec![1, 2, 3], (Some(1), vec![1, 2, 3]))
     );
-    assert_eq!(
-        cluster.state(key).leader_epoch,
-        LeaderEpoch(1),
-        "what its leader said of broker 4 counts no more"
-    );
+    assert_eq!(cluster.state(key).leader_epoch, LeaderEpoch(1), "adding broker 4 bumped the leader epoch");
 }
 
 #[test]
-fn what_a_leader_said_of_a_replica_before_it_was_removed_does_not_count_when_it_is_back() {
-    let (mut cluster, key) = of_four();
-    let wish = [IsrChange::new(&cluster.image, key, cluster.state(key).leader_epoch, &nodes(&[1, 2, 3]))];
+fn a_stale_isr_change_is_ignored_after_a_replica_is_removed_and_added_again() {
+    let (mut cluster, key) = with_four_brokers();
+    let isr_change =
+        [IsrChange::new(&cluster.image, key, cluster.state(key).leader_epoch, &nodes(&[1, 2, 3]))];
     cluster.reassign(Some(&[1, 2]), true).unwrap();
     cluster.reassign(Some(&[1, 2, 3]), true).unwrap();
-    assert_eq!(isr_records(&cluster.image, NodeId(1), &wish), [], "broker 3 has nothing now");
+    assert_eq!(isr_records(&cluster.image, NodeId(1), &isr_change), [], "broker 3 has discarded its log");
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2]));
 }
 
 #[test]
-fn what_needs_no_copy_is_done_at_once() {
-    let (mut cluster, key) = of_four();
+fn a_reassignment_without_new_replicas_completes_immediately() {
+    let (mut cluster, key) = with_four_brokers();
     cluster.reassign(Some(&[3, 1, 2]), false).unwrap();
     assert_eq!((cluster.replicas(key), cluster.state(key).reassignment.clone()), (vec![3, 1, 2], None));
-    assert_eq!(why(cluster.reassign(Some(&[3]), false)), Why::InvalidReplicationFactor);
+    assert_eq!(error_kind(cluster.reassign(Some(&[3]), false)), Why::InvalidReplicationFactor);
     cluster.reassign(Some(&[3]), true).unwrap();
     assert_eq!((cluster.replicas(key), cluster.leader_and_isr(key)), (vec![3], (Some(3), vec![3])));
 }
 
 #[test]
-fn nobody_is_let_go_while_a_broker_of_the_new_list_lags_or_too_few_are_in_sync() {
-    let (mut cluster, key) = of_four();
+fn old_replicas_stay_while_a_target_replica_lags_or_the_isr_is_too_small() {
+    let (mut cluster, key) = with_four_brokers();
     let set = |value: &str| MetadataRecord::ConfigSet {
         resource: crate::metadata::ConfigResource::Topic(key.topic),
         name: "min.insync.replicas".to_owned(),
@@ -111,9 +108,9 @@ fn nobody_is_let_go_while_a_broker_of_the_new_list_lags_or_too_few_are_in_sync()
     cluster.apply(&[set("2")]);
     cluster.in_sync(key, &[1, 2]);
     cluster.reassign(Some(&[1, 3]), true).unwrap();
-    assert_eq!(cluster.replicas(key), [1, 3, 2], "broker 3 is there and behind");
-    cluster.fence(&life(3, 1), &[1, 2]);
-    assert_eq!(finish_moves(cluster.cx()), [], "one copy is too few");
+    assert_eq!(cluster.replicas(key), [1, 3, 2], "broker 3 is live but lagging");
+    cluster.fence(&registration(3, 1), &[1, 2]);
+    assert_eq!(finish_moves(cluster.cx()), [], "the ISR would be below min.insync.replicas");
     cluster.apply(&[set("1")]);
     let records = finish_moves(cluster.cx());
     cluster.apply(&records);
@@ -121,30 +118,30 @@ fn nobody_is_let_go_while_a_broker_of_the_new_list_lags_or_too_few_are_in_sync()
 }
 
 #[test]
-fn lists_that_make_no_sense_are_refused() {
-    let (mut cluster, key) = of_four();
+fn invalid_replica_lists_are_rejected() {
+    let (mut cluster, key) = with_four_brokers();
     for wrong in [&[][..], &[1, 1, 2], &[1, 2, 9]] {
-        assert_eq!(why(cluster.reassign(Some(wrong), true)), Why::InvalidReplicaAssignment);
+        assert_eq!(error_kind(cluster.reassign(Some(wrong), true)), Why::InvalidReplicaAssignment);
     }
     let request = |index| Reassign { topic: "t".into(), index, replicas: Some(nodes(&[4])) };
     let twice = reassign(cluster.cx(), &[request(0), request(0), request(1)], true);
-    let whys: Vec<Why> = twice.replies.into_iter().map(why).collect();
-    assert_eq!(whys, [Why::InvalidRequest, Why::InvalidRequest, Why::UnknownTopicOrPartition]);
+    let kinds: Vec<Why> = twice.replies.into_iter().map(error_kind).collect();
+    assert_eq!(kinds, [Why::InvalidRequest, Why::InvalidRequest, Why::UnknownTopicOrPartition]);
     assert_eq!((twice.records, cluster.replicas(key)), (Vec::new(), vec![1, 2, 3]));
 }
 
 #[test]
-fn an_internal_topic_gets_its_replicas_one_partition_at_a_time_as_brokers_come() {
+fn an_internal_topic_gains_replicas_one_partition_at_a_time_as_brokers_join() {
     let mut cluster = Cluster::new(&[("node.id", "1")]);
-    cluster.begin(&life(1, 1), false);
+    cluster.register(&registration(1, 1), false);
     let topic = cluster.create_named("internal", 6);
     let raise = |cluster: &Cluster| raise_replication(cluster.cx(), "internal", 3);
-    assert_eq!(raise(&cluster), None, "nobody else is there");
-    (2..=4).for_each(|node| cluster.begin(&life(node, 1), false));
+    assert_eq!(raise(&cluster), None, "no other broker is available");
+    (2..=4).for_each(|node| cluster.register(&registration(node, 1), false));
     for index in 0..6 {
-        let record = raise(&cluster).expect("it lacks replicas");
+        let record = raise(&cluster).expect("the partition needs more replicas");
         cluster.apply(&[record]);
-        assert_eq!(raise(&cluster), None, "one at a time");
+        assert_eq!(raise(&cluster), None, "only one partition is reassigned at a time");
         let key = PartitionKey { topic, index };
         assert_eq!(cluster.state(key).adding().len(), 2);
         cluster.in_sync(key, &[1, 2, 3, 4]);
@@ -157,14 +154,14 @@ fn an_internal_topic_gets_its_replicas_one_partition_at_a_time_as_brokers_come()
 }
 
 #[test]
-fn a_preferred_leader_leads_again_at_once_for_who_asks() {
-    let (mut cluster, key) = of_four();
+fn a_requested_preferred_election_takes_effect_immediately() {
+    let (mut cluster, key) = with_four_brokers();
     let elect = |cluster: &Cluster, index| elect_preferred(cluster.cx(), &[("t".into(), index)]);
-    assert_eq!(why(elect(&cluster, 0).replies.remove(0)), Why::ElectionNotNeeded);
-    assert_eq!(why(elect(&cluster, 1).replies.remove(0)), Why::UnknownTopicOrPartition);
-    cluster.fence(&life(1, 1), &[2, 3]);
-    assert_eq!(why(elect(&cluster, 0).replies.remove(0)), Why::PreferredLeaderNotAvailable);
-    cluster.begin(&life(1, 2), false);
+    assert_eq!(error_kind(elect(&cluster, 0).replies.remove(0)), Why::ElectionNotNeeded);
+    assert_eq!(error_kind(elect(&cluster, 1).replies.remove(0)), Why::UnknownTopicOrPartition);
+    cluster.fence(&registration(1, 1), &[2, 3]);
+    assert_eq!(error_kind(elect(&cluster, 0).replies.remove(0)), Why::PreferredLeaderNotAvailable);
+    cluster.register(&registration(1, 2), false);
     cluster.in_sync(key, &[1, 2, 3]);
     let decision = elect(&cluster, 0);
     cluster.apply(&decision.records);

@@ -18,7 +18,7 @@ fn started(cluster: &mut Cluster, start: &Start) -> usize {
 }
 
 #[test]
-fn the_first_start_founds_the_cluster_and_the_next_says_nothing() {
+fn the_first_start_creates_the_cluster_and_an_unchanged_restart_writes_nothing() {
     let mut cluster = Cluster::new(&[]);
     assert_eq!(started(&mut cluster, &a_start()), 2);
     assert_eq!(cluster.image.cluster(), Some(Uuid::from_u128(5)));
@@ -31,7 +31,7 @@ fn the_first_start_founds_the_cluster_and_the_next_says_nothing() {
 }
 
 #[test]
-fn partitions_of_cores_that_are_gone_move_and_no_other() {
+fn only_partitions_of_removed_cores_move() {
     let mut cluster = Cluster::new(&[]);
     cluster.cores = 4;
     cluster.create_named("t", 8);
@@ -39,7 +39,7 @@ fn partitions_of_cores_that_are_gone_move_and_no_other() {
     let before = cluster.image.topic("t").unwrap().partitions.clone();
     cluster.cores = 3;
     assert_eq!(started(&mut cluster, &a_start()), 2);
-    assert_eq!(cluster.cores_of(), [3, 3, 2]);
+    assert_eq!(cluster.partitions_per_core(), [3, 3, 2]);
     for (old, new) in before.iter().zip(&cluster.image.topic("t").unwrap().partitions) {
         let orphan = old.core == CoreId(3);
         assert_eq!(old.core == new.core, !orphan);
@@ -56,10 +56,10 @@ fn partitions_spread_over_cores_that_were_added() {
     started(&mut cluster, &a_start());
     cluster.cores = 4;
     assert_eq!(started(&mut cluster, &a_start()), 6);
-    let mut counts = cluster.cores_of();
+    let mut counts = cluster.partitions_per_core();
     counts.sort_unstable();
     assert_eq!(counts, [2, 2, 2, 3]);
-    assert_eq!(started(&mut cluster, &a_start()), 0, "then they stay");
+    assert_eq!(started(&mut cluster, &a_start()), 0, "the next start moves no partition");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn an_unclean_start_raises_the_epochs_of_relaxed_topics_only() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("durable", 1);
     let configs = vec![("flush.messages".to_owned(), Some("1000".to_owned()))];
-    cluster.create_one(CreateTopic { configs, ..asked("relaxed", 2) }).unwrap();
+    cluster.create_one(CreateTopic { configs, ..topic_request("relaxed", 2) }).unwrap();
     started(&mut cluster, &a_start());
     assert_eq!(started(&mut cluster, &Start { unclean: true, ..a_start() }), 2);
     let epochs = |name: &str| -> Vec<LeaderEpoch> {

@@ -4,7 +4,8 @@ use crate::base::LeaderEpoch;
 #[test]
 fn a_topic_is_created_with_its_partitions_spread_and_its_settings_kept() {
     let mut cluster = Cluster::new(&[]);
-    let request = CreateTopic { configs: vec![("retention.ms".into(), Some(" 5 ".into()))], ..asked("t", 5) };
+    let request =
+        CreateTopic { configs: vec![("retention.ms".into(), Some(" 5 ".into()))], ..topic_request("t", 5) };
     let created = cluster.create_one(request).unwrap();
     assert_eq!((created.partitions, created.replication_factor), (5, 1));
     let topic = cluster.image.topic("t").unwrap();
@@ -14,9 +15,9 @@ fn a_topic_is_created_with_its_partitions_spread_and_its_settings_kept() {
         assert_eq!((&partition.replicas, partition.leader), (&vec![NodeId(1)], Some(NodeId(1))));
         assert_eq!((&partition.isr, partition.leader_epoch), (&vec![NodeId(1)], LeaderEpoch(0)));
     }
-    assert_eq!(cluster.cores_of(), [3, 2]);
+    assert_eq!(cluster.partitions_per_core(), [3, 2]);
     cluster.create_named("u", 3);
-    assert_eq!(cluster.cores_of(), [4, 4]);
+    assert_eq!(cluster.partitions_per_core(), [4, 4]);
 }
 
 #[test]
@@ -25,13 +26,13 @@ fn counts_of_minus_one_are_the_brokers_defaults() {
     assert_eq!(cluster.create_one(CreateTopic::with_defaults("t")).unwrap().partitions, 4);
     let mut cluster = Cluster::new(&[("default.replication.factor", "3")]);
     let reply = cluster.create_one(CreateTopic::with_defaults("t"));
-    assert_eq!(why(reply), Why::InvalidReplicationFactor);
+    assert_eq!(error_kind(reply), Why::InvalidReplicationFactor);
     let explicit = CreateTopic { replication_factor: 1, ..CreateTopic::with_defaults("t") };
     cluster.create_one(explicit).unwrap();
 }
 
 #[test]
-fn internal_topics_get_as_many_replicas_as_there_are_brokers_for() {
+fn internal_topic_replication_is_capped_at_the_broker_count() {
     let cluster = Cluster::new(&[]);
     assert_eq!(cluster.settings.groups.offsets_replication, 3);
     assert_eq!([3, 1].map(|wanted| cluster.cx().internal_replication(wanted)), [1, 1]);
@@ -42,22 +43,27 @@ fn names_follow_kafkas_rule() {
     let mut cluster = Cluster::new(&[]);
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a b", "a/b", "../../etc", "ä", "a\0", "a:b", long.as_str()] {
-        assert_eq!(why(cluster.create_one(asked(name, 1))), Why::InvalidTopic, "{name:?}");
+        assert_eq!(error_kind(cluster.create_one(topic_request(name, 1))), Why::InvalidTopic, "{name:?}");
     }
-    assert_eq!(why(cluster.create_one(asked("__cluster_metadata", 1))), Why::InvalidRequest);
+    assert_eq!(error_kind(cluster.create_one(topic_request("__cluster_metadata", 1))), Why::InvalidRequest);
     for name in ["a", "...", "A.b-C_9", &long[..249]] {
-        cluster.create_one(asked(name, 1)).unwrap();
+        cluster.create_one(topic_request(name, 1)).unwrap();
     }
 }
 
 #[test]
-fn a_name_is_given_once_however_it_is_dotted() {
+fn duplicate_and_colliding_topic_names_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("a.b", 1);
-    assert_eq!(why(cluster.create_one(asked("a.b", 1))), Why::TopicAlreadyExists);
-    assert_eq!(why(cluster.create_one(asked("a_b", 1))), Why::InvalidTopic);
-    let replies =
-        cluster.create(&[asked("c.d", 1), asked("c_d", 1), asked("e", 1), asked("e", 2), asked("f", 1)]);
+    assert_eq!(error_kind(cluster.create_one(topic_request("a.b", 1))), Why::TopicAlreadyExists);
+    assert_eq!(error_kind(cluster.create_one(topic_request("a_b", 1))), Why::InvalidTopic);
+    let replies = cluster.create(&[
+        topic_request("c.d", 1),
+        topic_request("c_d", 1),
+        topic_request("e", 1),
+        topic_request("e", 2),
+        topic_request("f", 1),
+    ]);
     let kinds: Vec<_> = replies.into_iter().map(|r| r.map(|_| ()).map_err(|e| e.why)).collect();
     let twice = Err(Why::InvalidRequest);
     assert_eq!(kinds, [Ok(()), Err(Why::InvalidTopic), twice, twice, Ok(())]);
@@ -68,18 +74,23 @@ fn a_name_is_given_once_however_it_is_dotted() {
 fn impossible_counts_are_refused() {
     let mut cluster = Cluster::new(&[]);
     for partitions in [0, -2, i32::MIN, 10_001, i32::MAX] {
-        assert_eq!(why(cluster.create_one(asked("t", partitions))), Why::InvalidPartitions, "{partitions}");
+        assert_eq!(
+            error_kind(cluster.create_one(topic_request("t", partitions))),
+            Why::InvalidPartitions,
+            "{partitions}"
+        );
     }
     for replicas in [0, -2, 2, i16::MAX] {
-        let request = CreateTopic { replication_factor: replicas, ..asked("t", 1) };
-        assert_eq!(why(cluster.create_one(request)), Why::InvalidReplicationFactor, "{replicas}");
+        let request = CreateTopic { replication_factor: replicas, ..topic_request("t", 1) };
+        assert_eq!(error_kind(cluster.create_one(request)), Why::InvalidReplicationFactor, "{replicas}");
     }
-    let replies = cluster.create(&[asked("a", 10_000), asked("b", 10_000), asked("c", 1)]);
-    assert_eq!(why(replies.into_iter().next_back().unwrap()), Why::PolicyViolation);
+    let replies =
+        cluster.create(&[topic_request("a", 10_000), topic_request("b", 10_000), topic_request("c", 1)]);
+    assert_eq!(error_kind(replies.into_iter().next_back().unwrap()), Why::PolicyViolation);
     cluster.create_named("c", 10_000);
     cluster.create_named("d", 10_000);
-    assert_eq!(cluster.cores_of(), [PARTITIONS_PER_CORE_MAX; 2]);
-    assert_eq!(why(cluster.create_one(asked("e", 1))), Why::PolicyViolation);
+    assert_eq!(cluster.partitions_per_core(), [PARTITIONS_PER_CORE_MAX; 2]);
+    assert_eq!(error_kind(cluster.create_one(topic_request("e", 1))), Why::PolicyViolation);
 }
 
 #[test]
@@ -100,16 +111,16 @@ fn assignments_must_name_this_broker_for_each_partition_once() {
     ];
     for assignments in bad {
         let reply = cluster.create_one(assigned(assignments));
-        assert_eq!(why(reply), Why::InvalidReplicaAssignment, "{assignments:?}");
+        assert_eq!(error_kind(reply), Why::InvalidReplicaAssignment, "{assignments:?}");
     }
     let both = CreateTopic { partitions: 1, ..assigned(&[(0, &[node])]) };
-    assert_eq!(why(cluster.create_one(both)), Why::InvalidRequest);
+    assert_eq!(error_kind(cluster.create_one(both)), Why::InvalidRequest);
     let created = cluster.create_one(assigned(&[(1, &[node]), (0, &[node])])).unwrap();
     assert_eq!(created.partitions, 2);
 }
 
 #[test]
-fn settings_that_no_topic_may_have_refuse_it() {
+fn a_topic_with_invalid_settings_is_rejected() {
     let mut cluster = Cluster::new(&[]);
     let cases = [
         ("retention.mss", Some("1"), "did you mean retention.ms"),
@@ -118,7 +129,7 @@ fn settings_that_no_topic_may_have_refuse_it() {
     ];
     for (name, value, message) in cases {
         let configs = vec![(name.to_owned(), value.map(str::to_owned))];
-        let refused = cluster.create_one(CreateTopic { configs, ..asked("t", 1) }).unwrap_err();
+        let refused = cluster.create_one(CreateTopic { configs, ..topic_request("t", 1) }).unwrap_err();
         assert_eq!(refused.why, Why::InvalidConfig);
         assert!(refused.message.contains(message), "{refused}");
     }
@@ -126,10 +137,10 @@ fn settings_that_no_topic_may_have_refuse_it() {
 }
 
 #[test]
-fn validating_only_answers_the_same_and_changes_nothing() {
+fn validate_only_returns_the_same_responses_without_records() {
     let cluster = Cluster::new(&[]);
-    let requests = [asked("t", 3), asked("..", 3)];
-    let no_ids = || panic!("an id was drawn");
+    let requests = [topic_request("t", 3), topic_request("..", 3)];
+    let no_ids = || panic!("a validate-only request generated a topic ID");
     let decision = create_topics(cluster.cx(), &requests, true, no_ids);
     assert_eq!(decision.records, []);
     let created = decision.replies[0].as_ref().unwrap();
@@ -163,11 +174,11 @@ fn topics_are_deleted_by_name_or_id_once() {
         ]
     );
     assert_eq!(cluster.image.topics().len(), 0);
-    assert_ne!(cluster.create_named("a", 1), id, "a recreated topic is another one");
+    assert_ne!(cluster.create_named("a", 1), id, "a recreated topic has a new ID");
 }
 
 #[test]
-fn what_a_request_names_again_is_told_once_and_apart() {
+fn duplicate_deletions_are_separated_and_reported_once() {
     let mut cluster = Cluster::new(&[]);
     for name in ["a", "b", "c"] {
         cluster.create_named(name, 1);
@@ -197,5 +208,5 @@ fn deleting_can_be_disabled() {
     cluster.create_named("a", 1);
     let decision = delete_topics(cluster.cx(), &[DeleteTopic::Name("a".into())]);
     assert_eq!(decision.records, []);
-    assert_eq!(why(decision.replies.into_iter().next().unwrap()), Why::TopicDeletionDisabled);
+    assert_eq!(error_kind(decision.replies.into_iter().next().unwrap()), Why::TopicDeletionDisabled);
 }
