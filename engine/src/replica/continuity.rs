@@ -1,46 +1,47 @@
-//! Whether the leader's batches can continue a follower's log that ends where the copy begins.
+//! Decides whether the leader's batches can be appended to a follower's log that ends at the request's start offset.
 
 use super::copies::{Copy, Tombstones};
 use crate::base::{Bug, Offset, planted};
 use crate::record::BatchHeader;
 
-/// What a follower does with a copy.
+/// How a follower handles the batches of a replication request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Continuity {
-    /// Appends it.
+    /// Appends the batches.
     Append,
-    /// Restarts its log at this offset and appends the copy there. The leader's log starts inside the first batch, and batches are
-    /// stored whole.
+    /// Restarts its log at this offset and appends the batches there. The leader's log starts inside the first batch,
+    /// and batches are stored whole.
     RestartAt(Offset),
     /// Discards its log and asks for the leader's from the start.
     Rebuild,
 }
 
 impl Continuity {
-    /// Judges a copy. `is_copied_from_leader` says whether the follower's whole log came from this leader in this epoch, in which case
-    /// the leader has kept every tombstone and marker that the follower needs.
+    /// Classifies a request. `is_copied_from_leader` says whether the follower's whole log came from this leader in
+    /// this epoch, in which case the leader has kept every tombstone and marker that the follower needs.
     #[must_use]
-    pub fn of(copy: &Copy, is_copied_from_leader: impl FnOnce() -> bool) -> Continuity {
-        let Some(first) = BatchHeader::peek(&copy.records) else { return Continuity::Append };
+    pub fn of(request: &Copy, is_copied_from_leader: impl FnOnce() -> bool) -> Continuity {
+        let Some(first) = BatchHeader::peek(&request.records) else { return Continuity::Append };
         let base = first.base_offset();
-        let overlaps = (Offset::ZERO..copy.from).contains(&base)
-            && copy.from <= first.last_offset()
+        let overlaps = (Offset::ZERO..request.from).contains(&base)
+            && request.from <= first.last_offset()
             && !planted(Bug::RefuseOverlappingBatch);
-        if overlaps && base <= copy.log_start {
+        if overlaps && base <= request.log_start {
             return Continuity::RestartAt(base);
         }
-        let may_be_stale = copy.tombstones != Tombstones::Complete
-            && skips_offsets(copy)
+        let may_be_stale = request.tombstones != Tombstones::Complete
+            && skips_offsets(request)
             && !is_copied_from_leader()
             && !planted(Bug::KeepStaleReplica);
-        // Any other overlap comes from an empty batch that fills a compacted range, or from an earlier leader's higher log start.
+        // Any other overlap comes from an empty batch that fills a compacted range, or from an earlier
+        // leader's higher log start.
         if overlaps || may_be_stale { Continuity::Rebuild } else { Continuity::Append }
     }
 }
 
-/// Whether compaction removed any record from the offsets that a copy covers.
-fn skips_offsets(copy: &Copy) -> bool {
-    let (mut rest, mut next) = (&copy.records[..], copy.from);
+/// Whether compaction removed any record from the offsets that the request covers.
+fn skips_offsets(request: &Copy) -> bool {
+    let (mut rest, mut next) = (&request.records[..], request.from);
     while let Some(header) = BatchHeader::peek(rest) {
         if header.base_offset() > next || header.is_compacted() {
             return true;
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_discarded_only_if_the_copy_cannot_continue_it() {
+    fn a_log_is_discarded_only_if_the_request_cannot_continue_it() {
         let gap = |base, end| gap_batch(Offset(base), Offset(end), EPOCH);
         let cases = [
             (vec![], MayBeMissing, false, Append),
@@ -86,7 +87,7 @@ mod tests {
             (vec![gap(8, 12)], Complete, false, Rebuild),
         ];
         for (case, (batches, tombstones, is_copied, expected)) in cases.into_iter().enumerate() {
-            let copy = Copy {
+            let request = Copy {
                 key: PartitionKey { topic: TopicId::ZERO, index: 0 },
                 epoch: EPOCH,
                 turn: 0,
@@ -98,7 +99,7 @@ mod tests {
                 tombstones,
                 records: batches.concat().into(),
             };
-            assert_eq!(Continuity::of(&copy, || is_copied), expected, "case {case}");
+            assert_eq!(Continuity::of(&request, || is_copied), expected, "case {case}");
         }
     }
 }

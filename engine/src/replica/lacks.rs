@@ -1,9 +1,9 @@
-//! What a replica with damage asks of another, and is given.
+//! The messages with which a replica fetches a corrupt range from another replica.
 //!
 //! | message | fields |
 //! |---|---|
-//! | lack | topic uuid · i32 partition · i64 first offset · i64 offset behind the last |
-//! | given | topic uuid · i32 partition · batches |
+//! | request | topic uuid · i32 partition · i64 first offset · i64 end offset (exclusive) |
+//! | response | topic uuid · i32 partition · batches |
 
 use bytes::Bytes;
 
@@ -11,18 +11,18 @@ use super::copies::{put_key, take_key, take_offset};
 use crate::base::{Offset, PartitionKey};
 use crate::metadata::bytes::{Malformed, Reader};
 
-/// Records that one broker cannot read any more.
+/// Asks another replica for an offset range that the sender can no longer read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lack {
     /// The partition.
     pub key: PartitionKey,
-    /// The first of them.
+    /// The first offset of the range.
     pub first: Offset,
-    /// The offset behind the last one.
+    /// The end offset of the range, exclusive.
     pub end: Offset,
 }
 
-/// The first of them, from a broker that has them.
+/// The leading batches of the range that a [`RepairRequest`] asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Given {
     /// The partition.
@@ -32,35 +32,35 @@ pub struct Given {
 }
 
 impl Lack {
-    /// Appends its bytes.
+    /// Appends the encoded request to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_key(out, self.key);
         out.extend_from_slice(&self.first.0.to_be_bytes());
         out.extend_from_slice(&self.end.0.to_be_bytes());
     }
 
-    /// Reads what [`Lack::encode`] wrote.
+    /// Decodes a request.
     ///
     /// # Errors
-    /// Other bytes.
+    /// If the bytes are not a valid request.
     pub fn decode(bytes: &[u8]) -> Result<Lack, Malformed> {
         let mut r = Reader(bytes);
-        let lack = Lack { key: take_key(&mut r)?, first: take_offset(&mut r)?, end: take_offset(&mut r)? };
-        r.end().map(|()| lack)
+        let request = Lack { key: take_key(&mut r)?, first: take_offset(&mut r)?, end: take_offset(&mut r)? };
+        r.end().map(|()| request)
     }
 }
 
 impl Given {
-    /// Appends its bytes.
+    /// Appends the encoded response to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_key(out, self.key);
         out.extend_from_slice(&self.records);
     }
 
-    /// Reads what [`Given::encode`] wrote, behind `skip` other bytes; the batches stay where they are.
+    /// Decodes a response that starts `skip` bytes into `bytes`, without copying the batches.
     ///
     /// # Errors
-    /// Other bytes.
+    /// If the bytes are not a valid response.
     pub fn decode(bytes: &Bytes, skip: usize) -> Result<Given, Malformed> {
         let mut r = Reader(bytes.get(skip..).unwrap_or_default());
         Ok(Given { key: take_key(&mut r)?, records: bytes.slice_ref(r.0) })

@@ -1,38 +1,36 @@
-//! [`Led`]: a partition that this broker leads, and how far its followers are. Events go in; what to send, the high watermark and
-//! wishes for other in-sync replicas come out.
+//! [`LeaderState`] tracks the followers of one partition that this broker leads. It does no I/O: from log growth,
+//! follower responses and time it derives the next request for each follower, the high watermark and ISR proposals.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
 use super::copies::{Manner, What};
+use super::follower_state::{Follower, JOINED_WITHIN};
 use crate::base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, planted};
 
-/// A follower that was as far as its leader so short a time ago joins the in-sync replicas: the high watermark waits for it from then on.
-/// It is longer than any usual way to it and back, with a flush between.
+/// A follower that was caught up this recently starts to join the ISR, and the high watermark waits for it from then
+/// on. The window exceeds any normal round trip to a follower, including its flush.
 const JOINS_WITHIN: Duration = Duration::from_millis(500);
 
-/// One that waits so long to join after all is let go: it held all others back.
-const JOINED_WITHIN: Duration = Duration::from_secs(1);
-
-/// So many replicas stay in sync at least where one leaves only because it is slow.
+/// Followers with slow disks are removed from the ISR only if at least this many replicas remain.
 const IN_SYNC_WITHOUT_SLOW: usize = 2;
 
-/// A follower that refuses is asked again after this, and each further time after twice as long, up to [`ASKED_AGAIN`]: mostly it only
-/// hears a little later of what there is.
+/// The first delay before a follower that refused a request is probed again. It doubles up to [`BACKOFF_MAX`]. It
+/// starts short because the follower has usually just not received the latest metadata yet.
 const ASKED_SOON: Duration = Duration::from_millis(10);
 const ASKED_AGAIN: Duration = Duration::from_millis(500);
 
-/// What a follower is to be sent.
+/// Describes the next replication request for one follower of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Need {
-    /// Which attempt.
+    /// The attempt number, which the follower echoes in its response.
     pub turn: u32,
-    /// What it may do before.
+    /// How the follower must prepare its log.
     pub manner: Manner,
-    /// From where on.
+    /// The start offset of the request.
     pub from: Offset,
-    /// Batches; else it is only asked how far it is.
+    /// Whether to send batches. Otherwise the request is a probe, or only updates the high watermark and log start.
     pub batches: bool,
 }
 
@@ -47,86 +45,16 @@ pub struct MissingRecords {
     pub is_overwritten: bool,
 }
 
-/// A replica on another broker.
-#[derive(Clone, Debug)]
-struct Follower {
-    node: NodeId,
-    core: CoreId,
-    /// The registered incarnation of its broker.
-    incarnation: Option<Uuid>,
-    turn: u32,
-    /// What it is sent next begins here.
-    next: Offset,
-    manner: Manner,
-    /// Its log is known to be the leader's up to `next`, once what is under way arrives.
-    is_known: bool,
-    /// It was asked something, and no batches go before it has answered.
-    asked: bool,
-    /// It refused, and is left alone until then.
-    rests: Option<Instant>,
-    /// How long it was left alone last.
-    rest: Duration,
-    /// What it has durably; `None` before its first word.
-    has: Option<Offset>,
-    /// When it last had all that the leader had.
-    caught_up: Option<Instant>,
-    /// A leader's end, and when that was: once the follower has that much, it had caught up then.
-    mark: (Instant, Offset),
-    /// The high watermark waits for it since then, so that it can join.
-    held: Option<Instant>,
-    /// What it was told last: where the log starts, and the high watermark.
-    heard: (Offset, Offset),
-    /// It has nothing below.
-    starts: Offset,
-}
-
-impl Follower {
-    /// One that has not said anything.
-    fn new((node, core): (NodeId, CoreId), next: Offset, mark: (Instant, Offset)) -> Follower {
-        // What a replica still says that was removed, or to an earlier leadership, answers no turn of this one.
-        let turn = (mark.0.0 / 1_000_000) as u32;
-        Follower {
-            node,
-            core,
-            incarnation: None,
-            turn,
-            next,
-            manner: Manner::Follow,
-            is_known: false,
-            asked: false,
-            rests: None,
-            rest: Duration::ZERO,
-            has: None,
-            caught_up: None,
-            mark,
-            held: None,
-            heard: (Offset::ZERO, Offset::ZERO),
-            starts: Offset::ZERO,
-        }
-    }
-
-    /// Ignores the responses in flight, and asks the follower where its log ends.
-    fn probe_again(&mut self) {
-        self.turn = self.turn.wrapping_add(1);
-        (self.is_known, self.asked, self.manner) = (false, false, Manner::Follow);
-    }
-
-    /// Whether it may still become one of the in-sync replicas: else nobody waits for it.
-    fn joins(&self, now: Instant) -> bool {
-        self.caught_up.is_some_and(|at| now.since(at) <= JOINED_WITHIN)
-    }
-}
-
-/// A partition that this broker leads.
+/// The replication state of a partition that this broker leads.
 #[derive(Clone, Debug)]
 pub struct Led {
     epoch: LeaderEpoch,
     own: NodeId,
-    /// Where the log ended when this leadership began.
+    /// The log end offset when this leader epoch began.
     began: Offset,
-    /// What is below is shown whoever is in sync: it is all that an unclean election has left.
+    /// After an unclean election, the high watermark may advance to this offset regardless of the ISR size.
     salvaged: Offset,
-    /// As committed.
+    /// The ISR as committed in the cluster metadata.
     in_sync: Vec<NodeId>,
     in_sync_min: usize,
     /// Replicas outside the ISR can be elected, so the high watermark must not advance.
@@ -134,43 +62,44 @@ pub struct Led {
     missing: Option<MissingRecords>,
     /// `missing` is being reported to the controller.
     is_reporting: bool,
-    /// What is below is durable here.
+    /// The leader's own log is durable below this offset.
     end: Offset,
-    /// Followers may have what is below.
+    /// Records below this offset may be sent to followers, even if the leader is still flushing them.
     offered: Offset,
     high_watermark: Offset,
     followers: Vec<Follower>,
-    /// Other in-sync replicas were asked for, and nobody has said yet what became of that.
+    /// An ISR proposal is in flight.
     is_asking: bool,
-    /// Nobody could say: they may be in sync yet.
+    /// The outcome of the last ISR proposal is unknown, so joining followers may already be in the ISR.
     is_in_doubt: bool,
     log_start: Offset,
-    /// Where the log ended at the last look.
+    /// The value of `durable_end` at the previous tick.
     looked: Offset,
-    /// What followers are to hear although they have all batches, with which it goes else: where the log starts, and the high watermark.
+    /// The log start offset and high watermark to announce to caught-up followers. The others get them with batches.
     news: (Offset, Offset),
-    /// They were refused: nobody joins before that, and none are asked for.
+    /// The controller rejected an ISR proposal. Until this time no follower starts to join and nothing is proposed.
     refused: Option<Instant>,
-    /// Nothing was left to do at the last look, and nothing has happened since.
+    /// The last tick found no pending work, and no event has arrived since.
     is_at_rest: bool,
 }
 
 impl Led {
-    /// Begins to lead. `followers` are all other replicas, with the core that has each; `durable` is where the log is durable here.
+    /// Starts a leader epoch. `followers` lists the other replicas with their cores, and `durable` is the durable end
+    /// of the local log.
     #[must_use]
     pub fn new(
-        (own, epoch): (NodeId, LeaderEpoch),
+        (leader, epoch): (NodeId, LeaderEpoch),
         followers: impl Iterator<Item = (NodeId, CoreId)>,
         (durable, high_watermark): (Offset, Offset),
-        began: Offset,
+        epoch_start: Offset,
         now: Instant,
     ) -> Led {
         Led {
             epoch,
-            own,
-            began,
+            own: leader,
+            began: epoch_start,
             salvaged: Offset::ZERO,
-            in_sync: vec![own],
+            in_sync: vec![leader],
             in_sync_min: 1,
             has_elr: false,
             missing: None,
@@ -178,7 +107,7 @@ impl Led {
             end: durable,
             offered: durable,
             high_watermark,
-            followers: followers.map(|place| Follower::new(place, began, (now, durable))).collect(),
+            followers: followers.map(|peer| Follower::new(peer, epoch_start, (now, durable))).collect(),
             is_asking: false,
             is_in_doubt: false,
             log_start: Offset::ZERO,
@@ -189,8 +118,8 @@ impl Led {
         }
     }
 
-    /// This replica was not in sync, and nobody who was is left. All that it has is shown as soon as it is durable here, also where
-    /// fewer are in sync than there should be: no other log counts any more.
+    /// Records that this leader won an unclean election. Its existing records are committed as soon as they are durable
+    /// locally, even below `min.insync.replicas`, because no other replica's log is authoritative any more.
     pub fn salvage(&mut self) {
         self.salvaged = self.began;
     }
@@ -201,43 +130,45 @@ impl Led {
         self.epoch
     }
 
-    /// Something is about to happen to it. Whether it was at rest: then it must be tended again, and until now its followers had
-    /// all that there was.
+    /// Must be called before each event. Returns true if the partition was quiesced: the caller must then resume
+    /// ticking it, and its followers count as caught up until now.
     pub fn stir(&mut self, now: impl FnOnce() -> Instant) -> bool {
-        let was_at_rest = std::mem::take(&mut self.is_at_rest);
-        if was_at_rest {
+        let was_quiesced = std::mem::take(&mut self.is_at_rest);
+        if was_quiesced {
             self.note_caught_up(now());
         }
-        was_at_rest
+        was_quiesced
     }
 
-    /// Whether it need not be tended before it is stirred: every follower is in sync, has all and has heard all.
+    /// Quiesces the partition if every follower is in the ISR, is caught up and has been sent the latest offsets.
+    /// Returns true if so; the partition then needs no ticks until [`LeaderState::wake`] is called.
     pub fn rest(&mut self) -> bool {
         let is_done = |f: &Follower| {
-            let is_asked = f.asked || f.rests.is_some() || f.held.is_some();
-            let has_all = f.is_known && f.next >= self.offered && f.has.is_some_and(|has| has >= self.end);
+            let is_busy = f.asked || f.rests.is_some() || f.held.is_some();
+            let is_caught_up =
+                f.is_known && f.next >= self.offered && f.has.is_some_and(|acked| acked >= self.end);
             self.is_in_sync(f.node)
-                && !is_asked
-                && has_all
+                && !is_busy
+                && is_caught_up
                 && f.heard == self.news
                 && f.starts >= self.log_start
         };
-        let is_heard = self.looked == self.end && self.news == (self.log_start, self.high_watermark);
+        let is_announced = self.looked == self.end && self.news == (self.log_start, self.high_watermark);
         let is_settled = !self.is_asking && !self.is_in_doubt && self.refused.is_none();
         self.is_at_rest =
-            is_settled && is_heard && self.end == self.offered && self.followers.iter().all(is_done);
+            is_settled && is_announced && self.end == self.offered && self.followers.iter().all(is_done);
         self.is_at_rest
     }
 
-    /// These replicas are in sync now, as the cluster has committed it. Below `in_sync_min` of them, as far as there are so many
-    /// replicas, the high watermark stands still.
-    pub fn commit(&mut self, in_sync: &[NodeId], in_sync_min: usize, now: Instant) {
-        self.in_sync = in_sync.to_vec();
-        self.in_sync_min = in_sync_min.min(self.followers.len() + 1);
+    /// Applies the ISR from the committed metadata. The high watermark does not advance while the ISR is smaller than
+    /// `min_isr`, which is capped at the number of replicas.
+    pub fn commit(&mut self, isr: &[NodeId], min_isr: usize, now: Instant) {
+        self.in_sync = isr.to_vec();
+        self.in_sync_min = min_isr.min(self.followers.len() + 1);
         for follower in &mut self.followers {
-            if in_sync.contains(&follower.node) {
+            if isr.contains(&follower.node) {
                 follower.held = None;
-                // It has time to show itself.
+                // Start the lag timer of a member that has not responded yet.
                 follower.caught_up.get_or_insert(now);
             }
         }
@@ -262,11 +193,12 @@ impl Led {
     #[must_use]
     pub fn incomplete(&self) -> Vec<NodeId> {
         let is_short =
-            |f: &&Follower| self.is_in_sync(f.node) && f.has.is_some_and(|has| has < self.high_watermark);
+            |f: &&Follower| self.is_in_sync(f.node) && f.has.is_some_and(|acked| acked < self.high_watermark);
         self.followers.iter().filter(is_short).map(|f| f.node).collect()
     }
 
-    /// Missing records to report to the controller. Returns `None` until [`Led::missing_records_handled`] is called.
+    /// Missing records to report to the controller. After a report, returns `None` until
+    /// [`LeaderState::missing_records_handled`] is called.
     pub fn take_missing_records(&mut self) -> Option<MissingRecords> {
         self.missing.filter(|_| !std::mem::replace(&mut self.is_reporting, true))
     }
@@ -283,17 +215,17 @@ impl Led {
         self.missing.is_some_and(|missing| !missing.is_overwritten)
     }
 
-    /// The log is durable here up to `end`, and followers may have what is below `offered`.
-    pub fn grow(&mut self, end: Offset, offered: Offset) {
-        (self.end, self.offered) = (self.end.max(end), self.offered.max(offered));
+    /// Records that the local log is durable up to `end` and may be sent to followers up to `sendable_end`.
+    pub fn grow(&mut self, end: Offset, sendable_end: Offset) {
+        (self.end, self.offered) = (self.end.max(end), self.offered.max(sendable_end));
     }
 
-    /// What is below `log_start` is deleted.
+    /// Records the leader's log start offset.
     pub fn delete(&mut self, log_start: Offset) {
         self.log_start = log_start;
     }
 
-    /// Whether no in-sync replica has anything below `log_start` any more, nor one that is about to be in sync.
+    /// Whether every follower that is in the ISR or joining it has deleted the records below `log_start`.
     #[must_use]
     pub fn has_deleted(&self, log_start: Offset) -> bool {
         let counts = |follower: &&Follower| follower.held.is_some() || self.is_in_sync(follower.node);
@@ -306,50 +238,52 @@ impl Led {
         self.followers.iter().map(|f| f.has.unwrap_or(Offset::ZERO)).min().unwrap_or(self.end)
     }
 
-    /// Followers that could be sent something, with their cores.
+    /// The broker and core of each follower that has a request ready to be sent.
     pub fn wanting(&self) -> impl Iterator<Item = (NodeId, CoreId)> {
         self.followers.iter().filter(|follower| self.need(follower).is_some()).map(|f| (f.node, f.core))
     }
 
-    /// Whether the high watermark waits for a follower.
+    /// Whether the high watermark waits for a follower, because it is in the ISR or joining it.
     #[must_use]
     pub fn is_near(&self, node: NodeId) -> bool {
         self.is_in_sync(node) || self.followers.iter().any(|f| f.node == node && f.held.is_some())
     }
 
-    /// Whether each replica that could be elected in this one's place has taken it for the leader since its connection began.
+    /// Whether every follower that is in the ISR or joining it has accepted this leader on its current connection. If
+    /// not, one of them may have been elected without this broker's knowledge.
     #[must_use]
     pub fn is_followed(&self) -> bool {
         self.followers.iter().all(|follower| follower.is_known || !self.is_near(follower.node))
     }
 
-    /// What a follower is to be sent next.
+    /// The next request to send to a follower, if any.
     #[must_use]
     pub fn next(&self, node: NodeId) -> Option<Need> {
         self.followers.iter().find(|follower| follower.node == node).and_then(|follower| self.need(follower))
     }
 
     fn need(&self, follower: &Follower) -> Option<Need> {
-        let Follower { turn, manner, next, is_known, asked, .. } = *follower;
-        let has_all = is_known && next >= self.offered;
-        if asked || follower.rests.is_some() || has_all && follower.heard == self.news {
+        let Follower { turn: attempt, manner: mode, next, is_known: is_matched, asked: is_probing, .. } =
+            *follower;
+        let is_caught_up = is_matched && next >= self.offered;
+        if is_probing || follower.rests.is_some() || is_caught_up && follower.heard == self.news {
             return None;
         }
-        let from = if is_known || manner != Manner::Follow { next } else { self.offered };
-        Some(Need { turn, manner, from, batches: is_known && !has_all })
+        let from = if is_matched || mode != Manner::Follow { next } else { self.offered };
+        Some(Need { turn: attempt, manner: mode, from, batches: is_matched && !is_caught_up })
     }
 
-    /// A follower was sent what it needed: batches up to `next`, or a question, or news.
-    pub fn sent(&mut self, node: NodeId, need: &Need, next: Offset) {
-        let news = self.news;
-        let Some(follower) = self.follower(node).filter(|follower| follower.turn == need.turn) else {
+    /// Records that the planned request was sent to a follower. `next` is the offset after its last batch.
+    pub fn sent(&mut self, node: NodeId, plan: &Need, next: Offset) {
+        let announcement = self.news;
+        let Some(follower) = self.follower(node).filter(|follower| follower.turn == plan.turn) else {
             return;
         };
-        (follower.next, follower.heard) = (next, news);
-        follower.asked = !need.batches && !follower.is_known;
+        (follower.next, follower.heard) = (next, announcement);
+        follower.asked = !plan.batches && !follower.is_known;
     }
 
-    /// All other replicas are these from now on, each on the core that has it. Of a new one nothing is known.
+    /// Replaces the set of followers, given as broker and core. New followers start with a probe.
     pub fn assign(&mut self, replicas: impl Iterator<Item = (NodeId, CoreId)>, now: Instant) {
         let mut before = std::mem::take(&mut self.followers);
         for (node, core) in replicas {
@@ -357,12 +291,12 @@ impl Led {
             let known = known.map(|at| before.swap_remove(at));
             self.followers
                 .push(known.unwrap_or_else(|| Follower::new((node, core), self.end, (now, self.end))));
-            // A broker may have started on more or fewer cores.
+            // The broker may have restarted with a different number of cores.
             self.find(node, core);
         }
     }
 
-    /// A follower has its replica on this core. Another one than before has heard nothing yet.
+    /// Records which core hosts a follower, and probes the follower again if it has moved.
     fn find(&mut self, node: NodeId, core: CoreId) {
         if let Some(follower) = self.follower(node).filter(|follower| follower.core != core) {
             follower.core = core;
@@ -370,7 +304,7 @@ impl Led {
         }
     }
 
-    /// What was under way to a core of another broker may be lost: its replica is asked how far it is.
+    /// Probes the follower on this peer core again, because requests in flight to it may have been lost.
     pub fn lost(&mut self, (node, core): (NodeId, CoreId)) {
         let Some(follower) = self.follower(node).filter(|follower| follower.core == core) else { return };
         if planted(Bug::ForgetLostCopies) {
@@ -379,38 +313,39 @@ impl Led {
         follower.probe_again();
     }
 
-    /// What a follower told of a copy of that turn. `common` says up to where its log may be the leader's, which begins at `log_start`.
+    /// Handles a follower's response. `common` maps the follower's last epoch and log end offset to the highest offset
+    /// up to which the two logs may match. `log_start` is the leader's log start offset.
     pub fn told(
         &mut self,
         node: NodeId,
-        (turn, what): (u32, What),
+        (attempt, result): (u32, What),
         common: impl FnOnce(LeaderEpoch, Offset) -> Option<Offset>,
         log_start: Offset,
         now: Instant,
     ) {
         let is_current =
-            |follower: &&mut Follower| follower.turn == turn || planted(Bug::AcceptStaleResponse);
+            |follower: &&mut Follower| follower.turn == attempt || planted(Bug::AcceptStaleResponse);
         let Some(follower) = self.follower(node).filter(is_current) else { return };
-        match what {
+        match result {
             What::Taken(end) => {
                 if std::mem::take(&mut follower.asked) {
                     (follower.is_known, follower.manner, follower.has) = (true, Manner::Follow, Some(end));
                 }
                 follower.rest = Duration::ZERO;
-                // Answers of one turn may overtake each other.
+                // Responses within one attempt may arrive out of order.
                 follower.has = follower.has.max(Some(end));
                 follower.starts = follower.starts.max(follower.heard.0);
             }
             What::Parted(last, end) => {
                 follower.turn = follower.turn.wrapping_add(1);
                 (follower.is_known, follower.asked) = (false, false);
-                // One more question, which it may cut its log for, tells whether the two agree there.
+                // The next probe lets the follower truncate, and checks whether the logs match at that offset.
                 (follower.next, follower.manner) = match common(last, end) {
                     Some(to) if to >= log_start => (to, Manner::Cut),
                     _ => (log_start, Manner::Anew),
                 };
-                // What a disk has lost that said it had it.
-                follower.has = follower.has.map(|has| has.min(follower.next));
+                // The follower's disk may have lost records that it had acknowledged.
+                follower.has = follower.has.map(|acked| acked.min(follower.next));
             }
             What::Refused | What::Ahead(_) => {
                 follower.probe_again();
@@ -418,7 +353,7 @@ impl Led {
                 follower.rests = Some(now.after(follower.rest));
             }
         }
-        if let What::Ahead(from) = what
+        if let What::Ahead(from) = result
             && !self.must_resign()
         {
             self.missing =
@@ -430,26 +365,27 @@ impl Led {
         self.followers.iter_mut().find(|follower| follower.node == node)
     }
 
-    /// Whether a replica is among the in-sync ones, as the cluster has committed them.
+    /// Whether a replica is in the committed ISR.
     #[must_use]
     pub fn is_in_sync(&self, node: NodeId) -> bool {
         self.in_sync.contains(&node)
     }
 
-    /// Whether fewer replicas are in sync than there should be: then the high watermark stands still.
+    /// Whether the ISR is smaller than `min.insync.replicas`, which stops the high watermark.
     #[must_use]
     pub fn has_too_few(&self) -> bool {
         self.in_sync.len() < self.in_sync_min
     }
 
-    /// The high watermark, if it has risen. Followers may be further than this broker: what it could lose is not shown.
+    /// Advances the high watermark and returns it if it changed. Followers may flush before the leader does, so it is
+    /// also capped at the leader's durable end.
     pub fn rise(&mut self) -> Option<Offset> {
         let is_held = self.has_too_few() || self.has_elr || self.must_resign();
         let limit = if is_held { self.salvaged } else { Offset(i64::MAX) };
         let joins = |follower: &Follower| follower.held.is_some() && !planted(Bug::CountJoinedLate);
         let counts = |follower: &&Follower| joins(follower) || self.is_in_sync(follower.node);
-        let theirs = self.followers.iter().filter(counts).map(|f| f.has.unwrap_or(Offset::ZERO));
-        let lowest = theirs.min().map_or(self.end, |lowest| lowest.min(self.end)).min(limit);
+        let follower_ends = self.followers.iter().filter(counts).map(|f| f.has.unwrap_or(Offset::ZERO));
+        let lowest = follower_ends.min().map_or(self.end, |lowest| lowest.min(self.end)).min(limit);
         if lowest <= self.high_watermark {
             return None;
         }
@@ -457,9 +393,9 @@ impl Led {
         Some(lowest)
     }
 
-    /// Time passes: the in-sync replicas that there should be, if they should be others. One that was not as far as the leader for
-    /// `lag_max` leaves. One whose disk `is_slow` does not join, and leaves where enough others stay. [`Led::settled`] says what became
-    /// of it.
+    /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
+    /// for `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
+    /// remain. Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
     pub fn tend(
         &mut self,
         now: Instant,
@@ -468,96 +404,101 @@ impl Led {
     ) -> Option<Vec<NodeId>> {
         self.look_for_news();
         self.note_caught_up(now);
-        let (began, high_watermark) = (self.began, self.high_watermark);
+        let (epoch_start, high_watermark) = (self.began, self.high_watermark);
         let log_start = self.log_start;
-        let in_sync = self.in_sync.clone();
+        let isr = self.in_sync.clone();
         let may_join = self.is_asking || self.is_in_doubt;
         self.refused = self.refused.filter(|until| now < *until);
         let is_refused = self.refused.is_some();
         for follower in &mut self.followers {
             follower.rests = follower.rests.filter(|until| now < *until);
-            let Some(has) = follower.has else { continue };
-            if in_sync.contains(&follower.node) {
+            let Some(acked) = follower.has else { continue };
+            if isr.contains(&follower.node) {
                 continue;
             }
-            let is_near = follower.caught_up.is_some_and(|at| now.since(at) < JOINS_WITHIN);
+            let is_recent = follower.caught_up.is_some_and(|at| now.since(at) < JOINS_WITHIN);
             follower.held = match follower.held {
                 Some(since) if now.since(since) > JOINED_WITHIN && !may_join => {
-                    (has >= high_watermark && follower.joins(now)).then_some(since)
+                    (acked >= high_watermark && follower.joins(now)).then_some(since)
                 }
-                None if is_near && !is_refused && !is_slow(follower.node) => Some(now),
-                held => held,
+                None if is_recent && !is_refused && !is_slow(follower.node) => Some(now),
+                joining_since => joining_since,
             };
         }
         if self.is_asking || is_refused || self.must_resign() {
             return None;
         }
         let belongs = |follower: &Follower| {
-            let has = follower.has.unwrap_or(Offset::ZERO);
-            match in_sync.contains(&follower.node) {
+            let acked = follower.has.unwrap_or(Offset::ZERO);
+            match isr.contains(&follower.node) {
                 true => {
-                    let is_near = follower.caught_up.is_none_or(|at| now.since(at) <= lag_max);
-                    is_near && follower.has.is_none_or(|has| has >= high_watermark)
+                    let is_recent = follower.caught_up.is_none_or(|at| now.since(at) <= lag_max);
+                    is_recent && follower.has.is_none_or(|acked| acked >= high_watermark)
                 }
-                // What it had before its connection ended it may have lost. What is deleted it must not bring back.
+                // A follower may have lost records while disconnected, so it must have passed a probe. It must also
+                // have applied all deletions, or it would serve deleted records if elected.
                 false => {
                     let joins = follower.is_known && follower.held.is_some() && follower.joins(now);
-                    joins && has >= high_watermark.max(began) && follower.starts >= log_start
+                    joins && acked >= high_watermark.max(epoch_start) && follower.starts >= log_start
                         || follower.is_known && planted(Bug::JoinIsrEarly)
                 }
             }
         };
-        let mut wished: Vec<NodeId> = self.followers.iter().filter(|f| belongs(f)).map(|f| f.node).collect();
-        wished.push(self.own);
-        let quick = |node: &NodeId| *node == self.own || !is_slow(*node);
-        if wished.iter().copied().filter(quick).count() >= self.in_sync_min.max(IN_SYNC_WITHOUT_SLOW) {
-            wished.retain(quick);
+        let mut proposed: Vec<NodeId> =
+            self.followers.iter().filter(|f| belongs(f)).map(|f| f.node).collect();
+        proposed.push(self.own);
+        let is_healthy = |node: &NodeId| *node == self.own || !is_slow(*node);
+        if proposed.iter().copied().filter(is_healthy).count() >= self.in_sync_min.max(IN_SYNC_WITHOUT_SLOW) {
+            proposed.retain(is_healthy);
         }
-        wished.sort_unstable();
-        let mut now_in_sync = in_sync.clone();
-        now_in_sync.sort_unstable();
+        proposed.sort_unstable();
+        let mut current = isr.clone();
+        current.sort_unstable();
         let has_stale_elr = self.has_elr && !self.has_too_few();
-        if wished == now_in_sync && !self.is_in_doubt && !has_stale_elr {
+        if proposed == current && !self.is_in_doubt && !has_stale_elr {
             return None;
         }
         self.is_asking = true;
         if planted(Bug::ShrinkTooEarly) {
-            self.in_sync.retain(|node| wished.contains(node));
+            self.in_sync.retain(|node| proposed.contains(node));
         }
-        Some(wished)
+        Some(proposed)
     }
 
-    /// Notes which followers have all that the leader has, or had at the last look.
+    /// Updates the caught-up time of each follower that has reached the leader's current or last sampled log end.
     fn note_caught_up(&mut self, now: Instant) {
         let end = self.end;
         for follower in &mut self.followers {
-            let Some(has) = follower.has else { continue };
-            // Of one that was not heard since its connection ended nobody knows whether it is there.
-            if follower.is_known && has >= follower.mark.1 {
-                let since = if has >= end { now } else { follower.mark.0 };
+            let Some(acked) = follower.has else { continue };
+            // A follower that has not responded since its connection closed may be down.
+            if follower.is_known && acked >= follower.mark.1 {
+                let since = if acked >= end { now } else { follower.mark.0 };
                 follower.caught_up = follower.caught_up.max(Some(since));
                 follower.mark = (now, end);
             }
         }
     }
 
-    /// The log start changed, or the high watermark behind the last batch.
+    /// Announces a new log start offset, and also the high watermark if the log has not grown since the last tick.
     fn look_for_news(&mut self) {
-        let is_still = std::mem::replace(&mut self.looked, self.end) == self.end;
-        let news = (self.log_start, if is_still { self.high_watermark } else { self.news.1 });
-        let before = std::mem::replace(&mut self.news, news);
-        for follower in self.followers.iter_mut().filter(|follower| before.0 != news.0 && !follower.asked) {
-            // Its answers to earlier copies do not say that it has nothing older.
+        let is_idle = std::mem::replace(&mut self.looked, self.end) == self.end;
+        let announcement = (self.log_start, if is_idle { self.high_watermark } else { self.news.1 });
+        let before = std::mem::replace(&mut self.news, announcement);
+        for follower in
+            self.followers.iter_mut().filter(|follower| before.0 != announcement.0 && !follower.asked)
+        {
+            // Responses to earlier requests must not count as acknowledging the new log start offset.
             follower.turn = follower.turn.wrapping_add(1);
         }
     }
 
-    /// A wish was decided on, or nobody knows whether it was. It is uttered again while it stands.
+    /// Ends the in-flight ISR proposal. If its outcome is not certain, the next tick proposes again.
     pub fn settled(&mut self, is_certain: bool) {
         (self.is_asking, self.is_in_doubt) = (false, !is_certain);
     }
 
-    /// A wish was decided on, and nothing has changed: who was to join is not known to the cluster now.
+    /// Ends an ISR proposal that changed nothing because the controller does not consider the joining broker live.
+    /// Abandons all joins and backs off.
     pub fn refused(&mut self, now: Instant) {
         self.settled(true);
         self.refused = Some(now.after(ASKED_AGAIN));

@@ -1,20 +1,23 @@
-//! Replicas of a partition on several brokers: what its leader knows of the others, and what brokers say about it.
+//! Partition replication logic without I/O: the leader's state machine and the messages between replicas.
+//! `node/replicas` connects them to the log and the network.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `led` | what a follower is sent next, how far all in-sync replicas are, who joins them and who leaves |
-//! | `copies` | the bytes between a leader and a follower |
-//! | `continuity` | whether a follower can append a copy, or must discard its log first |
-//! | `packing` | which of them leave from the log's memory |
-//! | `lacks` | those between one that has damage and one that has not |
+//! | `leader_state` | the next request for each follower, the high watermark and ISR changes |
+//! | `follower_state` | the leader's view of one follower |
+//! | `messages` | the replication request and response, and their encoding |
+//! | `continuity` | whether a follower can append the leader's batches, or must discard its log first |
+//! | `request_builder` | builds a replication request, without copying batches where possible |
+//! | `repair_messages` | the messages that fetch a corrupt range from another replica |
 //! | `verification` | the messages that find an intact replica to rebuild from |
 //! | `repair_tracker` | when repair in place has stalled, and which peers lack a corrupt range |
 //!
-//! Invariants: the high watermark never goes back, and is at most the durable end of each in-sync replica and of each that is about
-//! to become one; a replica joins the in-sync ones once it has all that readers have seen.
+//! Invariants: the high watermark never decreases, and never advances past the durable end of a replica that is in the
+//! ISR or joining it. A replica joins the ISR only when it has every record below the high watermark.
 
 mod continuity;
 mod copies;
+mod follower_state;
 mod lacks;
 mod led;
 mod packing;

@@ -1,7 +1,8 @@
-//! A message of copies while it is gathered: it points into the log's memory, as far as followers may hold that.
+//! Builds a replication request that references batches in the log's buffer pool instead of copying them.
 //!
-//! Producers wait for the same memory, and a follower takes its time. So messages hold a share of the pool at most, and those for one
-//! follower half of that. What is beyond it is copied: a slow follower costs its leader CPU time, and nobody else anything.
+//! Producers need the same pool, and a slow follower can pin buffers for a long time. Requests may therefore hold only
+//! a fixed share of the pool, and those for one follower half of that share. Further batches are copied, so a slow
+//! follower costs the leader CPU time but does not block producers.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -13,76 +14,83 @@ use super::copies::Copy;
 use crate::io::{IO_BYTES_MAX, Slice};
 use crate::peer::{Message, Pieces};
 
-/// Messages of a core hold this part of its pool at most: one over this number.
+/// A core's replication requests may hold at most `1 / LENT_SHARE` of its buffer pool.
 const LENT_SHARE: usize = 8;
 
-/// Fewer bytes are copied: the kernel takes longer over one more piece than that does.
+/// Smaller slices are copied, which is cheaper than passing the kernel one more I/O vector.
 const LENT_BYTES_MIN: usize = 1024;
 
-/// How many buffers of the pool messages hold. Each counts as one of the largest, and once for each message that holds it.
+/// A shared count of the pool buffers that replication requests hold. A buffer counts once for each request that holds
+/// it, and is assumed to have the maximum size.
 #[derive(Clone, Default, Debug)]
 pub struct Lent(Rc<Cell<usize>>);
 
-/// Bytes of batches that messages took.
+/// The bytes of record batches in replication requests, split by whether they were copied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Packed {
-    /// They leave from where they lie.
+    /// Bytes sent directly from the buffer pool.
     pub lent: u64,
-    /// They were copied first.
+    /// Bytes copied into the request.
     pub copied: u64,
 }
 
-/// The bytes of [`Copies`](super::Copies), with batches in chunks of the kind `C`.
+/// Incrementally encodes a [`ReplicateRequest`](super::ReplicateRequest) whose batches are in buffers of type `C`.
 pub struct Packing<C> {
     own: Vec<u8>,
-    /// Each stands before that byte of `own`.
+    /// Lent slices, each with the position in `encoded` at which it is inserted.
     slices: Vec<(usize, Slice<C>)>,
-    /// Where the list says how long it is.
+    /// The position of the entry count in `encoded`.
     count_at: usize,
     count: u32,
     packed: Packed,
-    /// Where the buffers begin that it holds.
+    /// The start addresses of the pool buffers that this request holds.
     buffers: SmallVec<[*const u8; 8]>,
-    /// What all messages of the core hold, and those for this follower, each with the most that they may.
+    /// The lent-buffer counts of the whole core and of this follower, each with its limit.
     accounts: [(Lent, usize); 2],
 }
 
 impl<C: Clone + Deref<Target = [u8]> + 'static> Packing<C> {
-    /// None yet, behind what `own` has, on a core with a pool of `pool_bytes`.
+    /// Starts an empty request after the bytes already in `encoded`. `pool_bytes` is the size of the
+    /// core's buffer pool.
     #[must_use]
-    pub fn new(mut own: Vec<u8>, number: u64, (core, follower): (&Lent, &Lent), pool_bytes: usize) -> Self {
-        own.extend_from_slice(&number.to_be_bytes());
-        let count_at = own.len();
-        own.extend_from_slice(&0u32.to_be_bytes());
-        let most = pool_bytes / LENT_SHARE / IO_BYTES_MAX;
-        let accounts = [(core.clone(), most), (follower.clone(), most.div_ceil(2))];
-        let (slices, packed, buffers) = Default::default();
-        Packing { own, slices, count_at, count: 0, packed, buffers, accounts }
+    pub fn new(
+        mut encoded: Vec<u8>,
+        request_id: u64,
+        (core, follower): (&Lent, &Lent),
+        pool_bytes: usize,
+    ) -> Self {
+        encoded.extend_from_slice(&request_id.to_be_bytes());
+        let count_at = encoded.len();
+        encoded.extend_from_slice(&0u32.to_be_bytes());
+        let limit = pool_bytes / LENT_SHARE / IO_BYTES_MAX;
+        let accounts = [(core.clone(), limit), (follower.clone(), limit.div_ceil(2))];
+        let (slices, batch_bytes, buffers) = Default::default();
+        Packing { own: encoded, slices, count_at, count: 0, packed: batch_bytes, buffers, accounts }
     }
 
-    /// Bytes so far.
+    /// The current size of the request in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.own.len() + self.packed.lent as usize
     }
 
-    /// Whether it has no copy.
+    /// Whether the request has no partition entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// What became of its batches.
+    /// How many batch bytes were lent and how many were copied.
     #[must_use]
     pub fn packed(&self) -> Packed {
         self.packed
     }
 
-    /// Appends one. Gives the bytes of its batches.
-    pub fn push(&mut self, copy: &Copy<impl Deref<Target = [Slice<C>]>>) -> usize {
-        let bytes = copy.records.iter().map(|slice| slice.len()).sum();
-        copy.encode_head(bytes, &mut self.own);
-        for slice in copy.records.iter() {
+    /// Adds a partition entry and returns the size of its batches in bytes.
+    pub fn push(&mut self, entry: &Copy<impl Deref<Target = [Slice<C>]>>) -> usize {
+        let bytes = entry.records.iter().map(|slice| slice.len()).sum();
+        entry.encode_head(bytes, &mut self.own);
+        for slice in entry.records.iter() {
             if slice.len() >= LENT_BYTES_MIN && self.hold(slice.buffer()) {
                 self.slices.push((self.own.len(), slice.clone()));
                 self.packed.lent += slice.len() as u64;
@@ -95,20 +103,20 @@ impl<C: Clone + Deref<Target = [u8]> + 'static> Packing<C> {
         bytes
     }
 
-    /// False if it may not hold that buffer.
+    /// Counts a buffer as held by this request. Returns false if that would exceed a limit.
     fn hold(&mut self, buffer: *const u8) -> bool {
         if self.buffers.contains(&buffer) {
             return true;
         }
-        let may = self.accounts.iter().all(|(held, most)| held.0.get() < *most);
-        if may {
+        let is_allowed = self.accounts.iter().all(|(held, limit)| held.0.get() < *limit);
+        if is_allowed {
             self.buffers.push(buffer);
             self.accounts.iter().for_each(|(held, _)| held.0.update(|held| held + 1));
         }
-        may
+        is_allowed
     }
 
-    /// The message.
+    /// Completes the request and returns the message to send.
     #[must_use]
     pub fn finish(mut self) -> Message {
         self.own[self.count_at..][..4].copy_from_slice(&self.count.to_be_bytes());
@@ -143,13 +151,13 @@ mod tests {
     use crate::base::{LeaderEpoch, Offset, PartitionKey, TopicId};
     use crate::replica::{Copies, Manner};
 
-    /// Messages may hold four of its buffers, those for one follower two.
+    /// A pool of which all requests may hold four buffers, and the requests for one follower two.
     const POOL: usize = 4 * LENT_SHARE * IO_BYTES_MAX;
 
-    /// A message with a large and a small batch of a buffer of its own.
+    /// Builds a request with large and small slices of one new buffer.
     fn pack(core: &Lent, follower: &Lent) -> (Message, Packed) {
         let buffer: Rc<[u8]> = (0..3000).map(|at| at as u8).collect();
-        let copy = Copy {
+        let entry = Copy {
             key: PartitionKey { topic: TopicId(Uuid::from_u128(5)), index: 3 },
             epoch: LeaderEpoch(4),
             turn: 2,
@@ -161,27 +169,27 @@ mod tests {
             tombstones: crate::replica::Tombstones::Complete,
             records: vec![Slice::new(buffer.clone(), 0, 2900), Slice::new(buffer.clone(), 2900, 100)],
         };
-        let mut packing = Packing::new(Vec::new(), 9, (core, follower), POOL);
-        assert_eq!([packing.push(&copy), packing.push(&copy)], [3000; 2]);
-        let (bytes, packed) = (packing.bytes(), packing.packed());
-        let message = packing.finish();
+        let mut builder = Packing::new(Vec::new(), 9, (core, follower), POOL);
+        assert_eq!([builder.push(&entry), builder.push(&entry)], [3000; 2]);
+        let (bytes, batch_bytes) = (builder.bytes(), builder.packed());
+        let message = builder.finish();
         assert_eq!(message.len(), bytes);
-        let read = Copies::decode(&Bytes::from(message.pieces().concat()), 0).expect("it reads back");
-        assert_eq!(read.copies.iter().filter(|copy| copy.records == buffer[..]).count(), 2);
-        let points_there = message.pieces().iter().any(|piece| piece.as_ptr() == buffer.as_ptr());
-        assert_eq!(points_there, packed.lent > 0);
-        (message, packed)
+        let read = Copies::decode(&Bytes::from(message.pieces().concat()), 0).expect("the request decodes");
+        assert_eq!(read.copies.iter().filter(|entry| entry.records == buffer[..]).count(), 2);
+        let is_zero_copy = message.pieces().iter().any(|piece| piece.as_ptr() == buffer.as_ptr());
+        assert_eq!(is_zero_copy, batch_bytes.lent > 0);
+        (message, batch_bytes)
     }
 
     #[test]
-    fn a_follower_that_takes_nothing_holds_its_share_and_the_others_are_sent_no_copies() {
+    fn a_stalled_follower_does_not_prevent_zero_copy_for_the_others() {
         let (lent, copied) = (Packed { lent: 5800, copied: 200 }, Packed { lent: 0, copied: 6000 });
         let [core, slow, second, third] = std::array::from_fn(|_| Lent::default());
         let waiting = [(); 3].map(|()| pack(&core, &slow));
-        assert_eq!(waiting.each_ref().map(|(_, packed)| *packed), [lent, lent, copied]);
-        assert!((0..10).all(|_| pack(&core, &second).1 == lent), "what has left is given back");
+        assert_eq!(waiting.each_ref().map(|(_, batch_bytes)| *batch_bytes), [lent, lent, copied]);
+        assert!((0..10).all(|_| pack(&core, &second).1 == lent), "sent requests release their buffers");
         let more = [(); 2].map(|()| pack(&core, &second));
-        assert_eq!(pack(&core, &third).1, copied, "all together have their share");
+        assert_eq!(pack(&core, &third).1, copied, "the core's limit is reached");
         drop((waiting, more));
         assert_eq!(pack(&core, &slow).1, lent);
     }

@@ -120,7 +120,8 @@ impl RepairTracker {
         self.corrupt.remove(&key);
     }
 
-    /// Whether to refuse the leader of `epoch`, which would add this replica to the ISR for records that it is about to discard.
+    /// Whether to refuse the leader of `epoch`, which would add this replica to the ISR for records that
+    /// it is about to discard.
     pub(crate) fn refuses_replication(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         matches!(self.rebuilds.get(&key), Some((from, RebuildStage::Discarding)) if epoch >= *from)
     }

@@ -1,4 +1,4 @@
-//! The coordinators of one core and one kind, their partitions, and who waits for them.
+//! Hosts the coordinators of one kind on one core, with their pending requests and writes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -9,22 +9,22 @@ use rustc_hash::FxHashMap;
 use super::machine::{Machine, Wish, Write};
 use crate::base::{AppendId, Instant, LeaderEpoch, PartitionKey, Signal, Token};
 
-/// Why a coordinator cannot be asked.
+/// Why a coordinator cannot serve a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unready {
-    /// It still replays its partition, or waits until that can be read.
+    /// The coordinator is replaying its partition, or waiting for the partition to become readable.
     Loading,
-    /// Its partition is not on this core, or it does not know what that holds, or the broker stops.
+    /// This core does not lead the partition, the outcome of a write is unknown, or the broker is shutting down.
     Unavailable,
-    /// What it decides cannot be made safe now: too few replicas of its partition are in sync, or too much waits for them.
+    /// Writes cannot be committed now: the partition is below `min.insync.replicas`, or the write queue is full.
     Unsafe,
 }
 
-/// The coordinators of one core.
+/// The coordinators of one kind on one core, by partition index.
 pub(crate) struct Hosts<M: Machine> {
     pub(super) hosts: RefCell<BTreeMap<i32, Rc<Host<M>>>>,
     pub(super) filled: Signal,
-    /// When deadlines are looked at next, and notified where one comes before.
+    /// When the timer task next wakes up. `earlier_deadline` is notified if a coordinator needs it sooner.
     pub(super) woken_at: Cell<Instant>,
     pub(super) sooner: Signal,
 }
@@ -46,10 +46,10 @@ impl<M: Machine> Hosts<M> {
         self.hosts.borrow().keys().copied().collect()
     }
 
-    /// The coordinator of a partition, once it has replayed that.
+    /// Returns the host of a partition's coordinator if it has finished loading.
     ///
     /// # Errors
-    /// See [`Unready`].
+    /// See [`CoordinatorNotReady`].
     pub(crate) fn host(&self, partition: i32) -> Result<Rc<Host<M>>, Unready> {
         let host = self.hosts.borrow().get(&partition).cloned().ok_or(Unready::Unavailable)?;
         if host.ended.get() {
@@ -58,60 +58,61 @@ impl<M: Machine> Hosts<M> {
         if host.coordinator.borrow().is_none() { Err(Unready::Loading) } else { Ok(host) }
     }
 
-    /// Looks at one.
+    /// Calls `inspect` with the coordinator of a partition.
     ///
     /// # Errors
-    /// See [`Unready`].
-    pub(crate) fn look<T>(&self, partition: i32, look: impl FnOnce(&M) -> T) -> Result<T, Unready> {
+    /// See [`CoordinatorNotReady`].
+    pub(crate) fn look<T>(&self, partition: i32, inspect: impl FnOnce(&M) -> T) -> Result<T, Unready> {
         let host = self.host(partition)?;
         let coordinator = host.coordinator.borrow();
-        coordinator.as_ref().map(look).ok_or(Unready::Loading)
+        coordinator.as_ref().map(inspect).ok_or(Unready::Loading)
     }
 
-    /// Looks at each that has replayed its partition; whether all have.
-    pub(crate) fn look_at_all(&self, mut look: impl FnMut(&M)) -> bool {
-        let mut all = true;
+    /// Calls `inspect` with every loaded coordinator. Returns false if any coordinator is not loaded.
+    pub(crate) fn look_at_all(&self, mut inspect: impl FnMut(&M)) -> bool {
+        let mut all_loaded = true;
         for host in self.hosts.borrow().values() {
             match host.coordinator.borrow().as_ref() {
-                Some(coordinator) => look(coordinator),
-                None => all = false,
+                Some(coordinator) => inspect(coordinator),
+                None => all_loaded = false,
             }
         }
-        all
+        all_loaded
     }
 
-    /// Has each decide something.
+    /// Runs [`CoordinatorHost::step`] on every coordinator.
     pub(crate) fn step_all(&self, mut decide: impl FnMut(&mut M, &mut Vec<M::Effect>)) {
         self.hosts.borrow().values().for_each(|host| host.step(&mut decide));
     }
 
-    /// Sends away everybody who waits: the broker stops.
+    /// Stops all coordinators and fails their pending requests when the broker shuts down.
     pub(crate) fn end(&self) {
         self.hosts.borrow().values().for_each(|host| host.end());
     }
 }
 
-/// One coordinator, its partition, and who waits for it.
+/// The coordinator of one partition, with its pending requests and writes.
 pub(crate) struct Host<M: Machine> {
     pub(crate) key: PartitionKey,
-    /// Under which this broker leads the partition: behind another one the log may hold what this coordinator never heard of.
+    /// The leader epoch in which this coordinator is valid. In a later epoch the log may hold records
+    /// that it never saw.
     pub(crate) epoch: LeaderEpoch,
-    /// `None` while it loads.
+    /// `None` while the coordinator is loading and after it has stopped.
     pub(super) coordinator: RefCell<Option<M>>,
-    /// By a number that is never used again: an answer that comes late must reach nobody else.
+    /// Pending requests by token. Tokens are never reused, so a late response cannot reach a different request.
     waiting: RefCell<FxHashMap<u64, Rc<Waiter<M>>>>,
     asked: Cell<u64>,
     pub(super) appends: RefCell<VecDeque<(AppendId, Write)>>,
-    /// Of those.
+    /// The total size of `appends`.
     pub(super) append_bytes: Cell<usize>,
-    pub(super) errands: RefCell<VecDeque<M::Errand>>,
+    pub(super) errands: RefCell<VecDeque<M::Task>>,
     pub(super) work: Signal,
     pub(super) ended: Cell<bool>,
     pub(super) expired_at: Cell<Instant>,
 }
 
 struct Waiter<M: Machine> {
-    answer: RefCell<Option<Result<M::Answer, Unready>>>,
+    answer: RefCell<Option<Result<M::Response, Unready>>>,
     answered: Signal,
 }
 
@@ -132,7 +133,7 @@ impl<M: Machine> Host<M> {
         }
     }
 
-    /// Lets the coordinator decide, and does what it wants done.
+    /// Runs `decide` on the coordinator if it is loaded, then delivers its responses and queues its writes and tasks.
     pub(crate) fn step(&self, decide: impl FnOnce(&mut M, &mut Vec<M::Effect>)) {
         let mut effects = Vec::new();
         {
@@ -141,52 +142,52 @@ impl<M: Machine> Host<M> {
             decide(coordinator, &mut effects);
         }
         for effect in effects {
-            match M::sort(effect) {
-                Wish::Answer(Token(id), answer) => self.answer(id, Ok(answer)),
+            match M::into_action(effect) {
+                Wish::Answer(Token(id), response) => self.answer(id, Ok(response)),
                 Wish::Append(id, write) => {
                     self.append_bytes.set(self.append_bytes.get() + write.bytes());
                     self.appends.borrow_mut().push_back((id, write));
                     self.work.notify();
                 }
-                Wish::Errand(errand) => {
-                    self.errands.borrow_mut().push_back(errand);
+                Wish::Errand(task) => {
+                    self.errands.borrow_mut().push_back(task);
                     self.work.notify();
                 }
             }
         }
     }
 
-    /// Asks the coordinator under a token of its own, and waits for the answer.
+    /// Submits a request under a new token, calls `on_submitted`, and waits for the coordinator's response.
     pub(super) async fn answered(
         &self,
-        ask: impl FnOnce(&mut M, Token, &mut Vec<M::Effect>),
-        asked: impl FnOnce(),
-    ) -> Result<M::Answer, Unready> {
+        submit: impl FnOnce(&mut M, Token, &mut Vec<M::Effect>),
+        on_submitted: impl FnOnce(),
+    ) -> Result<M::Response, Unready> {
         let waiter = Rc::new(Waiter { answer: RefCell::new(None), answered: Signal::new() });
         let id = self.asked.get();
         self.asked.set(id + 1);
         self.waiting.borrow_mut().insert(id, waiter.clone());
-        let _asked = Asked { host: self, id };
-        self.step(|coordinator, out| ask(coordinator, Token(id), out));
-        asked();
+        let _guard = Asked { host: self, id };
+        self.step(|coordinator, out| submit(coordinator, Token(id), out));
+        on_submitted();
         loop {
             let wait = waiter.answered.wait();
-            if let Some(answer) = waiter.answer.borrow_mut().take() {
-                return answer;
+            if let Some(response) = waiter.answer.borrow_mut().take() {
+                return response;
             }
             wait.await;
         }
     }
 
-    fn answer(&self, id: u64, answer: Result<M::Answer, Unready>) {
-        // Whoever asked may be gone with its connection.
+    fn answer(&self, id: u64, response: Result<M::Response, Unready>) {
+        // The request may have been cancelled because its connection closed.
         if let Some(waiter) = self.waiting.borrow_mut().remove(&id) {
-            waiter.answer.replace(Some(answer));
+            waiter.answer.replace(Some(response));
             waiter.answered.notify();
         }
     }
 
-    /// Everybody who waits is sent away; nothing more is decided here.
+    /// Stops the coordinator permanently and fails its pending requests.
     pub(super) fn end(&self) {
         self.ended.set(true);
         self.coordinator.replace(None);
@@ -194,21 +195,21 @@ impl<M: Machine> Host<M> {
         self.work.notify();
     }
 
-    /// Whether nothing is decided here any more.
+    /// Whether the coordinator has stopped.
     pub(crate) fn has_ended(&self) -> bool {
         self.ended.get()
     }
 
-    /// Everybody who waits is told why he should not. What was decided for them stands.
-    pub(super) fn send_away(&self, why: Unready) {
+    /// Fails all pending requests with `error`. Their state changes and queued writes are not rolled back.
+    pub(super) fn send_away(&self, error: Unready) {
         for (_, waiter) in self.waiting.borrow_mut().drain() {
-            waiter.answer.replace(Some(Err(why)));
+            waiter.answer.replace(Some(Err(error)));
             waiter.answered.notify();
         }
     }
 }
 
-/// Takes the question back when the one who asked goes away.
+/// Unregisters a pending request when its future is dropped.
 struct Asked<'a, M: Machine> {
     host: &'a Host<M>,
     id: u64,

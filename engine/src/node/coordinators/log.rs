@@ -1,4 +1,4 @@
-//! The log of a coordinator: its records in a partition of an internal topic, and back.
+//! Appends a coordinator's records to its partition of an internal topic, and replays them when it loads.
 
 use std::time::Duration;
 
@@ -10,25 +10,25 @@ use crate::node::core::Core;
 use crate::record::{BatchHeader, EndMarker, Records, payload};
 use crate::shard::{AppendError, Appended, FetchError, Load, Marker, Purpose, Ticket};
 
-/// A batch of a coordinator inflates to at most this: ours are not compressed, Kafka's may be.
+/// The limit on a batch's decompressed size. Ringlog does not compress coordinator batches, but Kafka may.
 const INFLATED_BYTES_MAX: usize = 64 << 20;
 
 /// How often a loading coordinator checks whether a corrupt range has been repaired.
 const REPAIR_POLL: Duration = Duration::from_millis(200);
 
-/// Why records are not known to be in the log.
+/// Why a coordinator's append was not confirmed.
 pub(crate) enum NotAppended {
-    /// They are not.
+    /// The append was rejected, or the leadership was lost before it was committed.
     Refused(Unsaved),
-    /// The core went offline behind them: they are tried until they are durable.
+    /// The shard went offline after accepting the records. It retries the write until this ticket is durable.
     InDoubt(Ticket),
 }
 
-/// Appends the records of a coordinator that began under a leader epoch, and waits until they are safe. Those in a transaction are let in
-/// while it goes on.
+/// Appends a batch for the coordinator of leader epoch `epoch` and waits until it is committed. A transactional batch
+/// carries a `verification` and is accepted only while its transaction is open.
 ///
 /// # Errors
-/// See [`NotAppended`].
+/// See [`CoordinatorAppendFailure`].
 pub(crate) async fn append<R: Runtime>(
     core: &Core<R>,
     (key, epoch): (PartitionKey, LeaderEpoch),
@@ -45,10 +45,10 @@ pub(crate) async fn append<R: Runtime>(
     until_safe(core, (key, epoch), attempt).await
 }
 
-/// Ends a producer's transaction in the partition of a coordinator, and waits until that is safe.
+/// Appends a transaction marker to a coordinator's partition and waits until it is committed.
 ///
 /// # Errors
-/// See [`NotAppended`].
+/// See [`CoordinatorAppendFailure`].
 pub(crate) async fn end_transaction<R: Runtime>(
     core: &Core<R>,
     (key, epoch): (PartitionKey, LeaderEpoch),
@@ -63,7 +63,7 @@ async fn until_safe<R: Runtime>(
     attempt: impl Fn() -> Result<Appended, AppendError>,
 ) -> Result<(), NotAppended> {
     loop {
-        // While it waited for room another coordinator may have read the log.
+        // A newer coordinator may have loaded the log while this append waited for buffer space.
         if core.shard.leader_epoch(key) > Some(epoch) {
             return Err(NotAppended::Refused(Unsaved::NotCoordinator));
         }
@@ -71,7 +71,7 @@ async fn until_safe<R: Runtime>(
             Ok(appended) => {
                 let ticket = appended.ticket;
                 core.shard.until_durable(ticket).await.map_err(|_| NotAppended::InDoubt(ticket))?;
-                // Whoever coordinates next must have it too.
+                // Wait for the ISR, so that the next coordinator has the records too.
                 let is_committed = planted(Bug::CommitAlone)
                     || core.shard.until_committed(key, appended.leader_epoch, appended.end).await;
                 return if is_committed {
@@ -108,9 +108,9 @@ async fn until_safe<R: Runtime>(
 /// Replays a partition from its start to its end.
 ///
 /// # Errors
-/// What could not be read, in words.
+/// A description of why the partition could not be loaded.
 pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionKey) -> Result<M, String> {
-    // An earlier coordinator may have answered for what the high watermark here does not cover yet.
+    // The previous coordinator may have acknowledged records that are still above the local high watermark.
     if !planted(Bug::LoadUnsettled) && !core.shard.until_log_committed(key).await {
         return Err("this broker lost the leadership before the log was committed".to_owned());
     }
@@ -119,7 +119,10 @@ pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionK
     while let Some(bytes) = next_batches(core, key, &mut log).await.map_err(|e| e.to_string())? {
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
-            let total = header.total_bytes().filter(|&n| n <= rest.len()).ok_or("a batch that is cut")?;
+            let total = header
+                .total_bytes()
+                .filter(|&n| n <= rest.len())
+                .ok_or("the log contains a truncated batch")?;
             replay(&mut coordinator, key, &rest[..total])?;
             rest = &rest[total..];
         }
@@ -152,7 +155,7 @@ async fn next_batches<R: Runtime>(
 }
 
 fn replay<M: Machine>(coordinator: &mut M, partition: PartitionKey, batch: &[u8]) -> Result<(), String> {
-    let header = BatchHeader::peek(batch).expect("peeked before");
+    let header = BatchHeader::peek(batch).expect("the caller checked the header");
     let payload = payload(batch, INFLATED_BYTES_MAX).map_err(|e| e.to_string())?;
     let producer = ProducerId(header.producer_id());
     if header.attributes().is_control() {
@@ -169,12 +172,12 @@ fn replay<M: Machine>(coordinator: &mut M, partition: PartitionKey, batch: &[u8]
             Ok(None) => {}
             Ok(Some(version)) => {
                 let offset = record.offset.0;
-                tracing::warn!(%partition, offset, version, "a {} record of a newer broker", M::WHAT);
+                tracing::warn!(%partition, offset, version, "skipped a {} coordinator record written by a newer broker version", M::KIND);
             }
-            // One record that cannot be read must not cost everything else of the partition.
+            // One undecodable record must not make the whole partition unavailable.
             Err(error) => {
                 let offset = record.offset.0;
-                tracing::error!(%partition, offset, %error, "not a {} record: skipped", M::WHAT);
+                tracing::error!(%partition, offset, %error, "skipped a {} coordinator record that cannot be decoded", M::KIND);
             }
         }
     }

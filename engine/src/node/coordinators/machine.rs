@@ -1,4 +1,4 @@
-//! What a kind of coordinators is asked for. What it decides is its own; where it lives is `run`'s.
+//! The interface between a coordinator's state machine and the runtime in `run` that hosts it.
 
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ use crate::group::InTransaction;
 use crate::node::catalog::Catalog;
 use crate::shard::Marker;
 
-/// A record: key, and value or its end.
+/// A record's key and value. A value of `None` is a tombstone.
 pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// What a coordinator wants written to its partition.
+/// Data that a coordinator appends to its partition.
 pub(crate) enum Write {
-    /// Records.
+    /// Non-transactional records.
     Records(Vec<Record>),
-    /// Records that count once this transaction is committed.
+    /// Records that take effect when this transaction commits.
     InTransaction(InTransaction, Vec<Record>),
-    /// How such a transaction ends.
+    /// A commit or abort marker.
     End(Marker),
 }
 
 impl Write {
-    /// Bytes that it takes while it waits.
+    /// The size in bytes that counts against the limit of the write queue.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Write::Records(records) | Write::InTransaction(_, records) => {
@@ -34,75 +34,76 @@ impl Write {
     }
 }
 
-/// Why something is not known to be safe in the log.
+/// Why a coordinator's write is not known to be committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unsaved {
-    /// Another broker or core has the partition, or it takes nothing now.
+    /// Another broker or core leads the partition, or the partition does not accept writes now.
     NotCoordinator,
-    /// It is larger than a batch may be.
+    /// The write exceeds the maximum batch size.
     TooLarge,
-    /// The producer whose transaction it is in has a later epoch there.
+    /// The partition has seen a newer producer epoch or transaction coordinator epoch.
     Fenced,
-    /// That transaction has ended.
+    /// The write's transaction has already ended.
     Ended,
-    /// It would begin one, and too many are open.
+    /// The write would open a transaction, but too many are already open.
     Full,
 }
 
-/// What a coordinator wants done.
+/// An action that a coordinator requests from its host.
 pub(crate) enum Wish<M: Machine> {
-    /// Answer a request.
-    Answer(Token, M::Answer),
-    /// Write to its partition, and say what became of it.
+    /// Responds to a request.
+    Answer(Token, M::Response),
+    /// Appends to the coordinator's partition and reports the outcome to [`CoordinatorMachine::appended`].
     Append(AppendId, Write),
-    /// Something that takes others.
-    Errand(M::Errand),
+    /// Starts background work that involves other partitions, such as writing transaction markers.
+    Errand(M::Task),
 }
 
-/// A kind of coordinators.
+/// The state machine of a group or transaction coordinator. It does no I/O and returns effects instead.
 pub(crate) trait Machine: Sized + 'static {
-    /// The topic that keeps what it decides.
+    /// The internal topic that stores the coordinator's state.
     const TOPIC: &'static str;
-    /// What it coordinates, as the broker's log calls it.
-    const WHAT: &'static str;
-    /// What it is asked.
-    type Ask;
-    /// What it answers.
-    type Answer: 'static;
-    /// What it pushes; see [`Machine::sort`].
+    /// The name of this kind of coordinator in log messages.
+    const KIND: &'static str;
+    /// A request to the coordinator.
+    type Request;
+    /// The coordinator's response to a request.
+    type Response: 'static;
+    /// An output of the state machine; see [`CoordinatorMachine::into_action`].
     type Effect;
-    /// What else it wants done.
-    type Errand;
+    /// Background work that the coordinator can start.
+    type Task;
 
-    /// One that knows nothing yet.
+    /// Creates a coordinator without state, ready for replay.
     fn empty(catalog: &Catalog) -> Self;
-    /// A record of the partition, in its order; `producer` if it is in that one's transaction. Says its version if a newer broker wrote it.
+    /// Applies the next record of the partition. `producer` is set for a transactional record. Returns the record's
+    /// version if it was skipped because a newer broker wrote it.
     fn replay(
         &mut self,
         producer: Option<ProducerId>,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<i16>, DecodeError>;
-    /// The end of a producer's transaction in the partition.
+    /// Applies a transaction marker during replay.
     fn replay_end(&mut self, _producer: ProducerId, _committed: bool) {}
-    /// Everything is replayed.
+    /// Called once the whole partition has been replayed.
     fn loaded(&mut self, now: Now, partition: PartitionKey, out: &mut Vec<Self::Effect>);
-    /// Topics and settings may be others now.
-    fn follow(&mut self, catalog: &Catalog);
-    /// A request.
-    fn ask(&mut self, now: Now, token: Token, ask: Self::Ask, out: &mut Vec<Self::Effect>);
-    /// Whether a request may have something written, and is refused while that cannot be made safe.
-    fn writes(ask: &Self::Ask) -> bool;
-    /// What became of something that was to be written, in the order in which it was.
+    /// Called when topics or settings may have changed.
+    fn update_metadata(&mut self, catalog: &Catalog);
+    /// Handles a request. The response is an effect with the same `token`, emitted now or later.
+    fn handle_request(&mut self, now: Now, token: Token, request: Self::Request, out: &mut Vec<Self::Effect>);
+    /// Whether a request may cause a write, and must therefore be rejected while writes cannot be committed.
+    fn may_write(request: &Self::Request) -> bool;
+    /// Reports the outcome of a write. Outcomes arrive in the order in which the writes were requested.
     fn appended(&mut self, now: Now, id: AppendId, result: Result<(), Unsaved>, out: &mut Vec<Self::Effect>);
-    /// When it wants to be told the time at the latest.
+    /// The latest time at which `tick` must next be called.
     fn next_deadline(&self) -> Option<Instant>;
-    /// Time passes.
+    /// Handles the timeouts that are due at `now`.
     fn tick(&mut self, now: Now, out: &mut Vec<Self::Effect>);
-    /// How often it looks for what is no longer kept.
-    fn expires_every(catalog: &Catalog) -> Duration;
-    /// It looks for that.
+    /// How often `expire` is called.
+    fn expiration_interval(catalog: &Catalog) -> Duration;
+    /// Removes state whose retention period has passed.
     fn expire(&mut self, now: Now, out: &mut Vec<Self::Effect>);
-    /// What an effect asks for.
-    fn sort(effect: Self::Effect) -> Wish<Self>;
+    /// Translates an effect into an action for the host.
+    fn into_action(effect: Self::Effect) -> Wish<Self>;
 }

@@ -1,14 +1,15 @@
-//! Coordinators, one for each of a core's partitions of an internal topic: what is decided there is kept in that partition.
+//! The runtime shared by group and transaction coordinators. A core runs one coordinator for each partition of an
+//! internal topic that it leads, and the coordinator stores its state in that partition.
 //!
-//! Of which kind they are only their [`Machine`](machine::Machine) knows: consumer groups live in `groups`, transactions in
-//! `transactions`.
+//! The runtime is generic over [`CoordinatorMachine`](machine::CoordinatorMachine), which `groups` and
+//! `transactions` implement.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `machine` | what a kind of coordinators is asked for |
-//! | `host` | one coordinator, its partition, and who waits for it |
-//! | `log` | its records, to the log and back |
-//! | `run` | its life: replay, decide, append; and who is told that time passes |
+//! | `machine` | the interface of a coordinator's state machine |
+//! | `host` | one coordinator with its pending requests and writes |
+//! | `log` | appending and replaying a coordinator's records |
+//! | `run` | starting and stopping coordinators, their write loop and their timers |
 
 pub(crate) mod host;
 pub(crate) mod log;

@@ -1,9 +1,9 @@
-//! The life of the coordinators of one core: one for each of its partitions of their topic.
+//! Starts, runs and stops the coordinators of one core.
 //!
-//! A coordinator first replays its partition; until then it answers that it loads. What it appends
-//! gathers while the append before is made durable, and leaves as one batch. If its core goes offline behind
-//! an append, nobody knows yet whether that counts: everybody is sent away, and another coordinator reads
-//! the log when it is certain. The decisions are the machine's; here are the clock and who waits.
+//! A coordinator first replays its partition, and rejects requests as loading until then. Writes accumulate while the
+//! previous append is being committed, and are then appended as one batch. If the shard goes offline after an append,
+//! its outcome is unknown: pending requests fail, and a new coordinator reloads the log once the outcome is certain.
+//! The state machine makes all decisions; this module supplies timers and I/O.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::host::{Host, Hosts, Unready};
 use super::log::NotAppended;
 use super::machine::{Machine, Write};
-use super::{log as own_log, machine};
+use super::{log as coordinator_log, machine};
 use crate::base::{AppendId, Now, Verification};
 use crate::group::InTransaction;
 use crate::io::Runtime;
@@ -25,40 +25,40 @@ use crate::{group, txn};
 /// How long a coordinator whose partition cannot be read waits before it tries again.
 const LOAD_AGAIN: Duration = Duration::from_secs(5);
 
-/// How often coordinators learn that time passes, deadlines or none.
+/// The maximum interval between coordinator ticks, even if no deadline is due.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Bytes of records that one batch gathers before it closes.
+/// The size up to which queued writes are combined into one batch.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A kind of coordinators that cores host.
+/// Connects a kind of coordinator to the core that hosts it.
 pub(crate) trait Hosted: Machine {
-    /// Those of a core.
+    /// The core's coordinators of this kind.
     fn hosts<R: Runtime>(core: &Core<R>) -> &Hosts<Self>;
 
-    /// Does what a coordinator wants done that takes others, beside everything else.
-    fn carry_out<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<Host<Self>>, errand: Self::Errand);
+    /// Starts a coordinator's background task without waiting for it.
+    fn spawn_task<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<Host<Self>>, task: Self::Task);
 }
 
 impl<R: Runtime> Core<R> {
-    /// Hosts every kind of coordinators, see [`Core::coordinate`].
+    /// Reconciles the group and transaction coordinators with the metadata; see [`Core::reconcile_coordinators_of`].
     pub(crate) fn host_coordinators(self: &Rc<Self>) {
         self.coordinate::<group::Coordinator>();
         self.coordinate::<txn::Coordinator>();
     }
 
-    /// Hosts coordinators for this core's partitions of their topic, ends those whose partition is gone, went to another core
-    /// or is led anew, and tells all of them what the cluster looks like now.
+    /// Starts a coordinator for each partition of `M::TOPIC` that this core leads, and stops those whose partition was
+    /// deleted, moved or has a new leader epoch. Passes the current metadata to the others.
     pub(crate) fn coordinate<M: Hosted>(self: &Rc<Self>) {
         let catalog = self.catalog();
         let entry = catalog.topic(M::TOPIC);
-        let all = M::hosts(self);
-        // A life that the cluster does not know yet may be named as the leader that the one before was.
+        let coordinators = M::hosts(self);
+        // Check the shard's role too: until this broker registers, the metadata may describe its previous incarnation.
         let is_led = |key, state: &Partition| {
             let is_here = self.node.leads(state) && self.node.core_of(state) == self.id;
             is_here && !self.shard.follows(key, state.leader_epoch)
         };
-        let mut hosts = all.hosts.borrow_mut();
+        let mut hosts = coordinators.hosts.borrow_mut();
         hosts.retain(|_, host| {
             let stays = entry.is_some_and(|e| {
                 let state = e.topic.partitions.get(host.key.index as usize);
@@ -74,7 +74,7 @@ impl<R: Runtime> Core<R> {
         });
         for host in hosts.values() {
             if let Some(coordinator) = host.coordinator.borrow_mut().as_mut() {
-                coordinator.follow(&catalog);
+                coordinator.update_metadata(&catalog);
             }
         }
         let Some(entry) = entry else { return };
@@ -86,10 +86,10 @@ impl<R: Runtime> Core<R> {
             hosts.insert(key.index, host.clone());
             self.runtime.spawn(run(self.clone(), host));
         }
-        all.filled.notify();
+        coordinators.filled.notify();
     }
 
-    /// Whether what the coordinator of a partition decides can be made safe.
+    /// Whether a coordinator's partition has enough in-sync replicas to commit writes.
     fn is_safe<M: Hosted>(&self, partition: i32) -> bool {
         let catalog = self.catalog();
         let entry = catalog.topic(M::TOPIC);
@@ -97,7 +97,7 @@ impl<R: Runtime> Core<R> {
         state.is_none_or(|(entry, state)| entry.has_enough_in_sync(state))
     }
 
-    /// Another coordinator takes the place of one that does not know what the log holds: it reads it.
+    /// Replaces a coordinator whose state may differ from its log with a new one that replays the log.
     fn host_anew<M: Hosted>(self: &Rc<Self>, host: &Rc<Host<M>>) {
         let (hosts, index) = (&M::hosts(self).hosts, host.key.index);
         if hosts.borrow().get(&index).is_some_and(|now| Rc::ptr_eq(now, host)) {
@@ -106,78 +106,80 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Asks the coordinator of a partition, on its core, and waits for the answer.
+    /// Sends a request to a partition's coordinator and waits for the response. Must run on the coordinator's core.
     ///
     /// # Errors
-    /// See [`Unready`].
+    /// See [`CoordinatorNotReady`].
     pub(crate) async fn ask_coordinator<M: Hosted>(
         &self,
         partition: i32,
-        ask: M::Ask,
-    ) -> Result<M::Answer, Unready> {
+        request: M::Request,
+    ) -> Result<M::Response, Unready> {
         let host = M::hosts(self).host(partition)?;
         if self.shard.follows(host.key, host.epoch) {
             return Err(Unready::Unavailable);
         }
         let is_full = host.append_bytes.get() >= COORDINATOR_APPENDS_BYTES_MAX;
-        if M::writes(&ask) && (is_full || !self.is_safe::<M>(partition)) {
+        if M::may_write(&request) && (is_full || !self.is_safe::<M>(partition)) {
             return Err(Unready::Unsafe);
         }
-        let asks =
-            |coordinator: &mut M, token, out: &mut Vec<_>| coordinator.ask(self.now(), token, ask, out);
-        host.answered(asks, || self.heed_deadline(&host)).await
+        let submit = |coordinator: &mut M, token, out: &mut Vec<_>| {
+            coordinator.handle_request(self.now(), token, request, out)
+        };
+        host.answered(submit, || self.heed_deadline(&host)).await
     }
 
-    /// Deadlines are looked at in time for one that this coordinator has set.
+    /// Wakes the timer task if this coordinator's next deadline is earlier than the task's next wakeup.
     fn heed_deadline<M: Hosted>(&self, host: &Host<M>) {
-        let all = M::hosts(self);
+        let coordinators = M::hosts(self);
         let next = host.coordinator.borrow().as_ref().and_then(M::next_deadline);
-        if next.is_some_and(|next| next < all.woken_at.get()) {
-            all.sooner.notify();
+        if next.is_some_and(|next| next < coordinators.woken_at.get()) {
+            coordinators.sooner.notify();
         }
     }
 
-    /// The job that looks at the deadlines of one kind of coordinators. It ends only with its task.
+    /// Drives the timeouts and state expiration of one kind of coordinator. Runs until its task is cancelled.
     pub(crate) async fn run_coordinator_clock<M: Hosted>(self: Rc<Self>) {
-        let all = M::hosts(&self);
+        let coordinators = M::hosts(&self);
         loop {
-            let wait = all.filled.wait();
-            let hosts: Vec<Rc<Host<M>>> = all.hosts.borrow().values().cloned().collect();
+            let wait = coordinators.filled.wait();
+            let hosts: Vec<Rc<Host<M>>> = coordinators.hosts.borrow().values().cloned().collect();
             if hosts.is_empty() {
                 wait.await;
                 continue;
             }
-            let every = M::expires_every(&self.catalog());
+            let interval = M::expiration_interval(&self.catalog());
             for host in hosts {
                 let work = self.begin_work();
                 let now = self.now();
                 host.step(|coordinator, out| coordinator.tick(now, out));
-                if now.mono.since(host.expired_at.get()) >= every {
+                if now.mono.since(host.expired_at.get()) >= interval {
                     host.expired_at.set(now.mono);
-                    let believed = Now { wall: self.shard.believed_time(now), ..now };
-                    host.step(|coordinator, out| coordinator.expire(believed, out));
+                    let trusted_now = Now { wall: self.shard.believed_time(now), ..now };
+                    host.step(|coordinator, out| coordinator.expire(trusted_now, out));
                 }
                 self.fair(work).await;
             }
             let now = self.monotonic();
             let mut next = None;
-            all.look_at_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
+            coordinators
+                .look_at_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
             let until = next.map_or(now.after(TICK), |next| next.min(now.after(TICK)));
-            all.woken_at.set(until);
-            self.within(until.since(now), all.sooner.wait()).await;
+            coordinators.woken_at.set(until);
+            self.within(until.since(now), coordinators.sooner.wait()).await;
         }
     }
 }
 
-/// A coordinator's life: replay, then append what it wants appended.
+/// Loads a coordinator, then appends its writes and starts its background tasks until it is stopped.
 async fn run<M: Hosted, R: Runtime>(core: Rc<Core<R>>, host: Rc<Host<M>>) {
     let coordinator: M = loop {
-        match own_log::load(&core, host.key).await {
+        match coordinator_log::load(&core, host.key).await {
             Ok(coordinator) => break coordinator,
-            // Its partition went away meanwhile.
+            // The coordinator was stopped while it was loading.
             Err(_) if host.ended.get() => return,
             Err(error) => {
-                tracing::error!(partition = %host.key, %error, "the {}s of a partition cannot be loaded", M::WHAT);
+                tracing::error!(partition = %host.key, %error, "failed to load the {} coordinator from its partition; retrying", M::KIND);
             }
         }
         core.runtime.sleep(LOAD_AGAIN).await;
@@ -191,7 +193,7 @@ async fn run<M: Hosted, R: Runtime>(core: Rc<Core<R>>, host: Rc<Host<M>>) {
     host.coordinator.replace(Some(coordinator));
     host.step(|coordinator, out| {
         coordinator.loaded(core.now(), host.key, out);
-        coordinator.follow(&core.catalog());
+        coordinator.update_metadata(&core.catalog());
     });
     let mut builder = BatchBuilder::new(Codec::None);
     loop {
@@ -199,20 +201,22 @@ async fn run<M: Hosted, R: Runtime>(core: Rc<Core<R>>, host: Rc<Host<M>>) {
         if host.ended.get() {
             return;
         }
-        while let Some(errand) = {
-            let mut errands = host.errands.borrow_mut();
-            errands.pop_front()
+        while let Some(task) = {
+            let mut tasks = host.errands.borrow_mut();
+            tasks.pop_front()
         } {
-            M::carry_out(&core, &host, errand);
+            M::spawn_task(&core, &host, task);
         }
-        let Some(Gathered { ids, what }) = gather(&host, &mut builder, core.now()) else {
+        let Some(Gathered { ids, what: payload }) = gather(&host, &mut builder, core.now()) else {
             wait.await;
             continue;
         };
-        let place = (host.key, host.epoch);
-        let written = match what {
-            What::Batch(batch, verification) => own_log::append(&core, place, &batch, verification).await,
-            What::End(marker) => own_log::end_transaction(&core, place, marker).await,
+        let target = (host.key, host.epoch);
+        let written = match payload {
+            What::Batch(batch, verification) => {
+                coordinator_log::append(&core, target, &batch, verification).await
+            }
+            What::End(marker) => coordinator_log::end_transaction(&core, target, marker).await,
         };
         let result = match written {
             Ok(()) => Ok(()),
@@ -241,12 +245,12 @@ struct Gathered {
 }
 
 enum What {
-    /// One in a transaction shows that this goes on.
+    /// A record batch. A transactional batch carries the verification that its transaction is open.
     Batch(Vec<u8>, Option<Verification>),
     End(Marker),
 }
 
-/// What waits to be written, as one batch. What belongs to a transaction is one by itself.
+/// Combines queued writes into one batch. A transactional write or a marker is always appended alone.
 fn gather<M: Machine>(host: &Host<M>, builder: &mut BatchBuilder, now: Now) -> Option<Gathered> {
     let mut appends = host.appends.borrow_mut();
     let (mut ids, mut bytes) = (Vec::new(), 0);
@@ -256,7 +260,7 @@ fn gather<M: Machine>(host: &Host<M>, builder: &mut BatchBuilder, now: Now) -> O
         if !ids.is_empty() && (is_alone || bytes + size > BATCH_BYTES) {
             break;
         }
-        let (id, write) = appends.pop_front().expect("it was just seen");
+        let (id, write) = appends.pop_front().expect("the queue is not empty");
         bytes += size;
         host.append_bytes.set(host.append_bytes.get() - size);
         ids.push(id);
@@ -264,7 +268,7 @@ fn gather<M: Machine>(host: &Host<M>, builder: &mut BatchBuilder, now: Now) -> O
             Write::Records(records) => push(builder, &records, now),
             Write::InTransaction(InTransaction { producer, epoch, verification }, records) => {
                 push(builder, &records, now);
-                // Nobody sends it twice: it has no sequence.
+                // The batch is never retried, so it needs no sequence number.
                 builder.set_producer(producer, epoch, -1);
                 builder.set_transactional(true);
                 let batch = builder.finish();

@@ -1,11 +1,10 @@
-//! How far groups are behind: what they committed, held against the ends of the logs on whichever core.
+//! Consumer group lag: committed offsets compared with the high watermarks of partitions on any core.
 //!
-//! Computed when a page of metrics asks for it, in small steps between which requests are served; nothing is
-//! kept on the way of a commit or an append. The age of the first unread record comes from its batch's header:
-//! from memory where it is hot, else from the disk, for at most [`LAG_COLD_READS_MAX`] partitions a page, and
-//! only once while the commit stays where it is.
+//! Lag is computed when metrics are scraped, in small steps that yield to requests, so commits and appends do no extra
+//! work. The age of the first unread record comes from its batch header. Headers that are not in memory are read from
+//! disk for at most [`LAG_COLD_READS_MAX`] partitions per scrape, and cached until the committed offset changes.
 //!
-//! What lies below the log start is gone and waits for nobody: it counts neither as lag nor by its age.
+//! Records below the log start offset can no longer be consumed, so they count towards neither lag nor age.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -15,7 +14,7 @@ use crate::io::Runtime;
 use crate::node::core::Core;
 use crate::node::limits::{GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX, LAG_ASKED_MAX, LAG_COLD_READS_MAX};
 
-/// One committed offset and what lies behind it.
+/// A group's committed offset and lag in one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitLag {
     /// The group.
@@ -26,22 +25,22 @@ pub struct CommitLag {
     pub partition: i32,
     /// The offset of the next record that the group reads.
     pub committed: i64,
-    /// Records behind it; `None` if the partition is gone or has no leader here.
+    /// The number of unread offsets, or `None` if the partition was deleted or is not led by this broker.
     pub lag: Option<i64>,
-    /// When the first of them was written, ms since the epoch; `None` if there is none, or not known.
+    /// The timestamp of the first unread record in Unix milliseconds, or `None` if there is none or it is unknown.
     pub since: Option<i64>,
 }
 
-/// What the groups of a core have committed.
+/// The lag of the groups that one core coordinates.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct GroupLag {
-    /// Their commits, up to [`GROUP_SERIES_MAX`] and [`GROUP_SERIES_BYTES_MAX`].
+    /// The committed offsets, limited by [`GROUP_SERIES_MAX`] and [`GROUP_SERIES_BYTES_MAX`].
     pub commits: Vec<CommitLag>,
-    /// How many more there are.
+    /// The number of committed offsets omitted because of those limits.
     pub left_out: u64,
 }
 
-/// Ages that were found, as long as the commit stays: (partition, committed offset) → the first unread record.
+/// Caches the first unread record's timestamp between scrapes, by partition and committed offset.
 #[derive(Default, Debug)]
 pub struct LagTimes(HashMap<(PartitionKey, i64), Unread>);
 
@@ -49,11 +48,11 @@ pub struct LagTimes(HashMap<(PartitionKey, i64), Unread>);
 #[derive(Clone, Copy, Debug)]
 struct Unread {
     offset: Offset,
-    /// When it was written, ms since the epoch.
+    /// The record's timestamp in Unix milliseconds.
     since: i64,
 }
 
-/// A question to a partition's owner.
+/// A lag query for the core that hosts a partition.
 #[derive(Clone, Copy)]
 struct Wanted {
     row: usize,
@@ -62,18 +61,18 @@ struct Wanted {
     known: Option<Unread>,
 }
 
-/// Its answer.
+/// The result of a [`LagQuery`].
 struct Found {
     lag: Option<i64>,
     unread: Option<Unread>,
 }
 
 impl<R: Runtime> Core<R> {
-    /// How far the groups of this core are behind.
-    pub async fn group_lag(self: &Rc<Self>, times: &mut LagTimes) -> GroupLag {
-        let mut found = self.commits().await;
-        let mut asked: BTreeMap<u16, Vec<Wanted>> = BTreeMap::new();
-        for (nth, commits) in found.commits.chunks(LAG_ASKED_MAX).enumerate() {
+    /// Computes the lag of the groups that this core coordinates.
+    pub async fn group_lag(self: &Rc<Self>, cache: &mut LagTimes) -> GroupLag {
+        let mut report = self.commits().await;
+        let mut by_core: BTreeMap<u16, Vec<Wanted>> = BTreeMap::new();
+        for (nth, commits) in report.commits.chunks(LAG_ASKED_MAX).enumerate() {
             let work = self.begin_work();
             let catalog = self.catalog();
             for (row, commit) in (nth * LAG_ASKED_MAX..).zip(commits) {
@@ -82,50 +81,50 @@ impl<R: Runtime> Core<R> {
                 let Some(state) = partition.and_then(|p| entry.topic.partitions.get(p)) else { continue };
                 let key = PartitionKey { topic: entry.topic.id, index: commit.partition };
                 let committed = commit.committed;
-                let known = times.0.get(&(key, committed)).copied();
+                let cached = cache.0.get(&(key, committed)).copied();
                 let owner = self.node.core_of(state).0;
-                asked.entry(owner).or_default().push(Wanted { row, key, committed, known });
+                by_core.entry(owner).or_default().push(Wanted { row, key, committed, known: cached });
             }
             drop(catalog);
             self.fair(work).await;
         }
-        times.0.clear();
+        cache.0.clear();
         let mut cold_left = LAG_COLD_READS_MAX;
-        for (core, wanted) in asked {
-            for chunk in wanted.chunks(LAG_ASKED_MAX) {
+        for (core, queries) in by_core {
+            for chunk in queries.chunks(LAG_ASKED_MAX) {
                 let chunk: Vec<Wanted> = chunk.to_vec();
                 let rows: Vec<Wanted> = chunk.clone();
-                let look = move |core: Rc<Core<R>>| async move { look(&core, chunk, cold_left).await };
-                let (answers, left) = self.call(CoreId(core), look).await;
+                let work = move |core: Rc<Core<R>>| async move { query_lag(&core, chunk, cold_left).await };
+                let (results, left) = self.call(CoreId(core), work).await;
                 cold_left = left;
-                for (wanted, answer) in rows.into_iter().zip(answers) {
-                    let commit = &mut found.commits[wanted.row];
-                    (commit.lag, commit.since) = (answer.lag, answer.unread.map(|unread| unread.since));
-                    if let Some(unread) = answer.unread {
-                        times.0.insert((wanted.key, wanted.committed), unread);
+                for (query, result) in rows.into_iter().zip(results) {
+                    let commit = &mut report.commits[query.row];
+                    (commit.lag, commit.since) = (result.lag, result.unread.map(|unread| unread.since));
+                    if let Some(unread) = result.unread {
+                        cache.0.insert((query.key, query.committed), unread);
                     }
                 }
             }
         }
-        found
+        report
     }
 
-    /// What is committed, up to the limits of a page.
+    /// Lists the committed offsets, up to the limits of one scrape, without their lag.
     async fn commits(&self) -> GroupLag {
-        let mut found = GroupLag::default();
+        let mut report = GroupLag::default();
         let mut bytes = 0;
         for host in self.groups.partitions() {
             let work = self.begin_work();
-            // One that still loads is told the next time.
+            // A coordinator that is still loading is reported in a later scrape.
             let _ = self.groups.look(host, |coordinator| {
-                let before = found.commits.len();
+                let before = report.commits.len();
                 for (group, topic, partition, committed) in coordinator.committed() {
                     bytes += group.len() + topic.len();
-                    if found.commits.len() >= GROUP_SERIES_MAX || bytes > GROUP_SERIES_BYTES_MAX {
+                    if report.commits.len() >= GROUP_SERIES_MAX || bytes > GROUP_SERIES_BYTES_MAX {
                         break;
                     }
                     let (group, topic) = (group.to_owned(), topic.to_owned());
-                    found.commits.push(CommitLag {
+                    report.commits.push(CommitLag {
                         group,
                         topic,
                         partition,
@@ -134,41 +133,41 @@ impl<R: Runtime> Core<R> {
                         since: None,
                     });
                 }
-                let shown = found.commits.len() - before;
-                found.left_out += (coordinator.committed_count() - shown) as u64;
+                let listed = report.commits.len() - before;
+                report.left_out += (coordinator.committed_count() - listed) as u64;
             });
             self.fair(work).await;
         }
-        found
+        report
     }
 }
 
-/// On the core that owns the partitions.
-async fn look<R: Runtime>(
+/// Runs lag queries on the core that hosts their partitions. Also returns the remaining budget of disk reads.
+async fn query_lag<R: Runtime>(
     core: &Rc<Core<R>>,
-    wanted: Vec<Wanted>,
+    queries: Vec<Wanted>,
     mut cold_left: usize,
 ) -> (Vec<Found>, usize) {
-    let mut answers = Vec::with_capacity(wanted.len());
-    for one in wanted {
+    let mut results = Vec::with_capacity(queries.len());
+    for query in queries {
         let work = core.begin_work();
-        let Ok(bounds) = core.shard.bounds(one.key) else {
-            answers.push(Found { lag: None, unread: None });
+        let Ok(bounds) = core.shard.bounds(query.key) else {
+            results.push(Found { lag: None, unread: None });
             continue;
         };
-        let from = Offset(one.committed).max(bounds.log_start);
+        let from = Offset(query.committed).max(bounds.log_start);
         let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
-        let mut unread = one.known.filter(|known| lag > 0 && known.offset == from);
+        let mut unread = query.known.filter(|cached| lag > 0 && cached.offset == from);
         if lag > 0 && unread.is_none() {
-            let is_hot = core.shard.is_hot(one.key, from);
+            let is_hot = core.shard.is_hot(query.key, from);
             if is_hot || cold_left > 0 {
                 cold_left -= usize::from(!is_hot);
-                let since = core.shard.time_at(one.key, from).await.ok().flatten();
-                unread = since.map(|since| Unread { offset: from, since });
+                let timestamp_ms = core.shard.time_at(query.key, from).await.ok().flatten();
+                unread = timestamp_ms.map(|timestamp_ms| Unread { offset: from, since: timestamp_ms });
             }
         }
-        answers.push(Found { lag: Some(lag), unread });
+        results.push(Found { lag: Some(lag), unread });
         core.fair(work).await;
     }
-    (answers, cold_left)
+    (results, cold_left)
 }

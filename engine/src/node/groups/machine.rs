@@ -1,4 +1,4 @@
-//! Consumer groups as a kind of coordinators.
+//! Adapts the group coordinator to the shared coordinator runtime.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,16 +15,16 @@ use crate::node::coordinators::run::Hosted;
 use crate::node::core::Core;
 use crate::shard::Marker;
 
-/// Damaged groups that a line of the log names.
+/// The maximum number of inconsistent groups named in one log message.
 const DAMAGED_NAMED_MAX: usize = 8;
 
 impl Machine for Coordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
-    const WHAT: &'static str = "group";
-    type Ask = Ask;
-    type Answer = Answer;
+    const KIND: &'static str = "group";
+    type Request = Ask;
+    type Response = Answer;
     type Effect = Effect;
-    type Errand = std::convert::Infallible;
+    type Task = std::convert::Infallible;
 
     fn empty(catalog: &Catalog) -> Coordinator {
         Coordinator::new(catalog.broker().groups.clone())
@@ -51,26 +51,27 @@ impl Machine for Coordinator {
     }
 
     fn loaded(&mut self, now: Now, partition: PartitionKey, _out: &mut Vec<Effect>) {
-        let damaged = Coordinator::loaded(self, now);
-        if !damaged.is_empty() {
-            let (count, first) = (damaged.len(), &damaged[..damaged.len().min(DAMAGED_NAMED_MAX)]);
-            tracing::error!(%partition, count, ?first, "groups whose records contradict each other: \
-                their members are to join again");
+        let inconsistent = Coordinator::loaded(self, now);
+        if !inconsistent.is_empty() {
+            let (count, first) =
+                (inconsistent.len(), &inconsistent[..inconsistent.len().min(DAMAGED_NAMED_MAX)]);
+            tracing::error!(%partition, count, ?first, "loaded consumer groups with inconsistent records; \
+                their members must rejoin");
         }
     }
 
-    fn follow(&mut self, catalog: &Catalog) {
+    fn update_metadata(&mut self, catalog: &Catalog) {
         Coordinator::follow(self, catalog.image().clone());
         self.set_authorizer(catalog.authorizer().cloned());
     }
 
-    fn ask(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) {
-        Coordinator::ask(self, now, token, ask, out);
+    fn handle_request(&mut self, now: Now, token: Token, request: Ask, out: &mut Vec<Effect>) {
+        Coordinator::ask(self, now, token, request, out);
     }
 
-    /// Members that only say that they are there stay in their groups meanwhile.
-    fn writes(ask: &Ask) -> bool {
-        !matches!(ask, Ask::Heartbeat(_) | Ask::ConsumerHeartbeat(_))
+    /// Heartbeats are accepted while the partition is not writable, so that members stay in their groups.
+    fn may_write(request: &Ask) -> bool {
+        !matches!(request, Ask::Heartbeat(_) | Ask::ConsumerHeartbeat(_))
     }
 
     fn appended(&mut self, now: Now, id: AppendId, result: Result<(), Unsaved>, out: &mut Vec<Effect>) {
@@ -92,7 +93,7 @@ impl Machine for Coordinator {
         Coordinator::tick(self, now, out);
     }
 
-    fn expires_every(catalog: &Catalog) -> Duration {
+    fn expiration_interval(catalog: &Catalog) -> Duration {
         catalog.broker().groups.retention_check_interval
     }
 
@@ -100,9 +101,9 @@ impl Machine for Coordinator {
         Coordinator::expire(self, now, out);
     }
 
-    fn sort(effect: Effect) -> Wish<Coordinator> {
+    fn into_action(effect: Effect) -> Wish<Coordinator> {
         match effect {
-            Effect::Answer(token, answer) => Wish::Answer(token, answer),
+            Effect::Answer(token, response) => Wish::Answer(token, response),
             Effect::Append(id, records) => Wish::Append(id, Write::Records(records)),
             Effect::AppendInTransaction(id, transaction, records) => {
                 Wish::Append(id, Write::InTransaction(transaction, records))
@@ -126,7 +127,7 @@ impl Hosted for Coordinator {
         &core.groups
     }
 
-    fn carry_out<R: Runtime>(_: &Rc<Core<R>>, _: &Rc<Host<Coordinator>>, errand: Self::Errand) {
-        match errand {}
+    fn spawn_task<R: Runtime>(_: &Rc<Core<R>>, _: &Rc<Host<Coordinator>>, task: Self::Task) {
+        match task {}
     }
 }

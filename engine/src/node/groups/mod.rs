@@ -1,10 +1,11 @@
-//! Consumer groups: their [coordinators](crate::node::coordinators) live where the partitions of `__consumer_offsets` are led.
+//! Consumer groups. Their [coordinators](crate::node::coordinators) run on the cores that lead the partitions of
+//! `__consumer_offsets`.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `machine` | what a coordinator of groups does with its partition |
-//! | `run` | what is asked of them beside what their members ask |
-//! | `lag` | how far groups are behind |
+//! | `machine` | adapts the group coordinator to the coordinator runtime |
+//! | `run` | offset and group queries, transaction markers and topic deletion |
+//! | `lag` | consumer group lag for metrics |
 
 pub(crate) mod lag;
 pub(crate) mod machine;

@@ -1,4 +1,4 @@
-//! What is asked of the consumer groups that this core coordinates.
+//! Operations on the consumer groups that this core coordinates, other than the membership protocol.
 
 use wire::ErrorCode;
 
@@ -13,11 +13,11 @@ use crate::node::requests::group;
 use crate::shard::Marker;
 
 impl<R: Runtime> Core<R> {
-    /// What a group has committed, see [`Coordinator::fetch`](crate::group::Coordinator::fetch), for a member in an epoch of a group of
-    /// the new protocol or for nobody in particular, see [`Coordinator::may_fetch`](crate::group::Coordinator::may_fetch).
+    /// Returns a group's committed offsets. `member` is the member ID and epoch, which are validated for groups that
+    /// use the KIP-848 consumer protocol. Callers outside the group pass no member ID.
     ///
     /// # Errors
-    /// See [`Unready`]; inside, why this member may not.
+    /// See [`CoordinatorNotReady`]. The inner error says why the member may not fetch offsets.
     pub(crate) fn group_offsets(
         &self,
         partition: i32,
@@ -30,18 +30,18 @@ impl<R: Runtime> Core<R> {
             .look(partition, |c| c.may_fetch(group, member, epoch).map(|()| c.fetch(group, partitions)))
     }
 
-    /// A group in full, see [`Coordinator::describe`](crate::group::Coordinator::describe).
+    /// Describes a group for DescribeGroups.
     ///
     /// # Errors
-    /// See [`Unready`].
+    /// See [`CoordinatorNotReady`].
     pub(crate) fn group_described(&self, partition: i32, group: &str) -> Result<Option<Described>, Unready> {
         self.groups.look(partition, |c| c.describe(group))
     }
 
-    /// A group of the new protocol in full, see [`Coordinator::describe_consumer`](crate::group::Coordinator::describe_consumer).
+    /// Describes a group that uses the KIP-848 consumer protocol, for ConsumerGroupDescribe.
     ///
     /// # Errors
-    /// See [`Unready`].
+    /// See [`CoordinatorNotReady`].
     pub(crate) fn consumer_group_described(
         &self,
         partition: i32,
@@ -50,15 +50,15 @@ impl<R: Runtime> Core<R> {
         self.groups.look(partition, |c| c.describe_consumer(group))
     }
 
-    /// Every group of this core, and whether some coordinator still loads.
+    /// Lists the groups that this core coordinates. The flag is true if a coordinator is still loading.
     #[must_use]
     pub fn group_list(&self) -> (Vec<Listed>, bool) {
         let mut list = Vec::new();
-        let all = self.groups.look_at_all(|coordinator| list.extend(coordinator.list()));
-        (list, !all)
+        let all_loaded = self.groups.look_at_all(|coordinator| list.extend(coordinator.list()));
+        (list, !all_loaded)
     }
 
-    /// A producer's transaction ends in a partition of the offsets topic on this core.
+    /// Writes a transaction marker to a `__consumer_offsets` partition on this core, through its group coordinator.
     pub(in crate::node) async fn end_offsets(&self, partition: i32, marker: Marker) -> ErrorCode {
         let end = TransactionEnd {
             producer: ProducerId(marker.producer_id),
@@ -69,12 +69,12 @@ impl<R: Runtime> Core<R> {
         };
         match self.ask_coordinator::<Coordinator>(partition, Ask::EndTransaction(end)).await {
             Ok(Answer::EndTransaction(result)) => group::code(result),
-            Ok(other) => unreachable!("the end of a transaction is answered with {other:?}"),
-            Err(unready) => group::of_unready(unready),
+            Ok(other) => unreachable!("unexpected response to EndTransaction: {other:?}"),
+            Err(error) => group::of_unready(error),
         }
     }
 
-    /// A topic is gone: groups forget what they committed for it.
+    /// Removes all groups' committed offsets for a deleted topic.
     pub(crate) fn forget_topic(&self, topic: &str) {
         self.groups.step_all(|coordinator, out| coordinator.forget_topic(self.now(), topic, out));
     }

@@ -1,7 +1,7 @@
-//! A fetch that waits for more, on whichever cores.
+//! A fetch that waits for new records in partitions on any core.
 //!
-//! Other cores are told what a fetch waits for as it begins and ends to wait, not each time it is woken; they send word of
-//! every change between.
+//! The fetch registers with each core once and unregisters when it ends, instead of after every wakeup. In between,
+//! those cores notify it of every change.
 
 use std::rc::Rc;
 
@@ -13,29 +13,29 @@ use crate::node::core::Core;
 use crate::node::limits::WATCHED_MAX;
 use crate::node::mailbox::mail::Mail;
 
-/// One fetch that waits. Dropping it ends that.
+/// The registration of a waiting fetch. Dropping it unregisters the fetch from all cores.
 pub struct DelayedFetch<R: Runtime> {
     core: Rc<Core<R>>,
     number: u64,
     signal: Rc<Signal>,
-    /// The cores that know of it.
+    /// The cores with which the fetch is registered.
     cores: SmallVec<[CoreId; 4]>,
 }
 
 impl<R: Runtime> DelayedFetch<R> {
-    /// Notified when one of its partitions changes or goes away.
+    /// The signal that is notified when a watched partition changes or is removed.
     #[must_use]
     pub fn signal(&self) -> &Signal {
         &self.signal
     }
 
-    /// Begins to wait for partitions of a core that it does not wait for yet, at most [`WATCHED_MAX`] of them. Look
-    /// at them once more after this: what happened before is not told.
+    /// Watches up to [`WATCHED_MAX`] partitions on core `at`. Call this at most once per core, and check the partitions
+    /// again afterwards, because earlier changes are not reported.
     pub fn add(&mut self, at: CoreId, keys: impl Iterator<Item = PartitionKey>) {
         let (id, keys) = ((self.core.id, self.number), keys.take(WATCHED_MAX).collect());
         self.cores.push(at);
-        self.core.run_at(at, move |there| {
-            there.purgatory.borrow_mut().delay_fetch(id, keys, |key| there.high_watermark(key));
+        self.core.run_at(at, move |core| {
+            core.purgatory.borrow_mut().delay_fetch(id, keys, |key| core.high_watermark(key));
         });
     }
 }
@@ -45,30 +45,31 @@ impl<R: Runtime> Drop for DelayedFetch<R> {
         let id = (self.core.id, self.number);
         self.core.fetches.end(self.number);
         for &at in &self.cores {
-            self.core.run_at(at, move |there| there.purgatory.borrow_mut().end_fetch(id));
+            self.core.run_at(at, move |core| core.purgatory.borrow_mut().end_fetch(id));
         }
     }
 }
 
 impl<R: Runtime> Core<R> {
-    /// A fetch that waits for nothing yet.
+    /// Creates a delayed fetch that watches no partitions yet.
     #[must_use]
     pub fn delay_fetch(self: &Rc<Self>) -> DelayedFetch<R> {
-        let (number, signal) = self.fetches.begin();
-        DelayedFetch { core: self.clone(), number, signal, cores: SmallVec::new() }
+        let (sequence, signal) = self.fetches.begin();
+        DelayedFetch { core: self.clone(), number: sequence, signal, cores: SmallVec::new() }
     }
 
-    /// Does this at once here, or by mail there. Mail keeps its order: a later call finds it done.
+    /// Runs `work` on core `at`: immediately if that is this core, otherwise by cross-core message. Messages are
+    /// delivered in order, so later calls to that core see the effect.
     fn run_at(self: &Rc<Self>, at: CoreId, work: impl FnOnce(&Rc<Core<R>>) + Send + 'static) {
         if at == self.id { work(self) } else { self.mailbox.send(at, Mail::Run(Box::new(work))) }
     }
 
-    /// Tells the fetches, of whatever core, that partitions of this one have changed for.
+    /// Wakes the fetches, on any core, that watch a changed partition of this core.
     pub(super) fn wake_fetches(self: &Rc<Self>) {
         loop {
             let woken = self.purgatory.borrow_mut().next_woken();
-            let Some((at, number)) = woken else { return };
-            self.run_at(at, move |there| there.fetches.wake(number));
+            let Some((at, sequence)) = woken else { return };
+            self.run_at(at, move |core| core.fetches.wake(sequence));
         }
     }
 }

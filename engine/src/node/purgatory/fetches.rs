@@ -1,4 +1,4 @@
-//! The fetches of one core that wait.
+//! The wakeup signals of the delayed fetches that one core serves.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -7,37 +7,37 @@ use rustc_hash::FxHashMap;
 
 use crate::base::Signal;
 
-/// Fetches of one core that wait.
+/// The delayed fetches that one core serves.
 #[derive(Default)]
 pub struct DelayedFetches {
-    /// By number.
+    /// The wakeup signal of each fetch, by sequence number.
     signals: RefCell<FxHashMap<u64, Rc<Signal>>>,
-    /// The last number.
+    /// The most recently assigned sequence number.
     last: Cell<u64>,
 }
 
 impl DelayedFetches {
-    /// Wakes all of them.
+    /// Wakes every delayed fetch.
     pub fn wake_all(&self) {
         let all: Vec<Rc<Signal>> = self.signals.borrow().values().cloned().collect();
         all.iter().for_each(|signal| signal.notify());
     }
 
-    /// One more: its number, and what wakes it.
+    /// Registers a fetch and returns its sequence number and wakeup signal.
     pub(super) fn begin(&self) -> (u64, Rc<Signal>) {
-        let (number, signal) = (self.last.get() + 1, Rc::new(Signal::new()));
-        self.last.set(number);
-        self.signals.borrow_mut().insert(number, signal.clone());
-        (number, signal)
+        let (sequence, signal) = (self.last.get() + 1, Rc::new(Signal::new()));
+        self.last.set(sequence);
+        self.signals.borrow_mut().insert(sequence, signal.clone());
+        (sequence, signal)
     }
 
-    pub(super) fn end(&self, number: u64) {
-        self.signals.borrow_mut().remove(&number);
+    pub(super) fn end(&self, sequence: u64) {
+        self.signals.borrow_mut().remove(&sequence);
     }
 
-    /// Wakes one, unless it has ended meanwhile.
-    pub(super) fn wake(&self, number: u64) {
-        let signal = self.signals.borrow().get(&number).cloned();
+    /// Wakes a fetch if it is still registered.
+    pub(super) fn wake(&self, sequence: u64) {
+        let signal = self.signals.borrow().get(&sequence).cloned();
         signal.iter().for_each(|signal| signal.notify());
     }
 }

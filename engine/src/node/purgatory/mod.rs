@@ -1,11 +1,13 @@
-//! Requests that wait: appends until they may be acknowledged, fetches for records.
+//! Delayed requests, as in Kafka's purgatory: produces wait for durability or replication, and fetches
+//! wait for records.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `delayed` | who waits for the high watermark of which partition, and who need not any longer |
-//! | `produce` | what a produce waits for, and what becomes of it then |
-//! | `acknowledge` | looks after each commit, and answers |
-//! | `fetch`, `fetches` | a fetch that waits, on whichever cores; those of one core |
+//! | `delayed` | which requests wait for each partition's high watermark, and which are ready |
+//! | `produce` | the state of a produce request that awaits acknowledgement |
+//! | `acknowledge` | completes produce requests after each commit |
+//! | `fetch` | registers a delayed fetch with the cores that host its partitions |
+//! | `fetch_signals` | the wakeup signals of one core's delayed fetches |
 
 pub(crate) mod acknowledge;
 pub(crate) mod delayed;

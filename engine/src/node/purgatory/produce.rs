@@ -1,4 +1,4 @@
-//! Produce requests that are not answered yet.
+//! The state of produce requests that have been appended but not yet acknowledged.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,20 +15,20 @@ use crate::node::connection::piece::Piece;
 use crate::node::connection::reply::Reply;
 use crate::shard::{AppendError, Appended, FrameTimes, Ticket};
 
-/// What a producer waits for.
+/// The condition for acknowledging a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
-    /// `acks=1`: that what it sent is as safe on the leader as its topic promises. So does, here, who wants no answer.
+    /// `acks=1`: the batches are as durable on the leader as their topic requires. Also used for `acks=0`.
     Leader,
-    /// `acks=all`: that it is below the high watermark.
+    /// `acks=all`: the batches are below the high watermark.
     All {
-        /// Its `timeout_ms` is over then.
+        /// When the request's `timeout_ms` expires.
         until: Instant,
     },
 }
 
 impl Acks {
-    /// Of a request that came at `now`, with its `acks` and `timeout_ms`.
+    /// Derives the condition from the `acks` and `timeout_ms` of a request that arrived at `now`.
     pub(crate) fn of(acks: i16, timeout_ms: i32, now: Instant) -> Acks {
         let timeout = Duration::from_millis(timeout_ms.max(0).unsigned_abs().into());
         if acks == -1 && !planted(Bug::AcknowledgeAlone) {
@@ -39,19 +39,19 @@ impl Acks {
     }
 }
 
-/// Why a batch that was appended is not known to be safe. It may be all the same, and its producer may send it again.
+/// Why an appended batch cannot be acknowledged. The batch may still be committed, and the producer may retry it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lack {
-    /// `timeout_ms` was over before all in-sync replicas had it.
+    /// `timeout_ms` expired before the whole ISR had the batch.
     Time,
-    /// Fewer replicas are in sync than `min.insync.replicas`.
+    /// The ISR is smaller than `min.insync.replicas`.
     Replicas,
-    /// Another broker leads its partition.
+    /// This broker lost the leadership of the partition.
     Leader,
 }
 
 impl Lack {
-    /// What its producer is told.
+    /// The error code for the produce response.
     pub(crate) fn code(self) -> ErrorCode {
         match self {
             Lack::Time => ErrorCode::RequestTimedOut,
@@ -61,55 +61,55 @@ impl Lack {
     }
 }
 
-/// Partitions of a request that lack something, each by where its result begins in the answer.
+/// The failed partitions of a produce request, each identified by the byte position of its result in the response.
 pub(crate) type Lacks = SmallVec<[(u32, Lack); 1]>;
 
-/// A partition that a request appended to.
+/// A batch that a produce request appended to one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Appendee {
     pub(super) key: PartitionKey,
-    /// Where its batch ends.
+    /// The offset after the batch's last record.
     pub(super) end: Offset,
-    /// Under which it was taken.
+    /// The leader epoch in which the batch was appended.
     pub(super) epoch: LeaderEpoch,
-    /// Where its result begins in the answer.
+    /// The byte position of the partition's result in the encoded response.
     pub(super) place: u32,
 }
 
-/// What a request has appended on one core.
+/// The batches that one produce request has appended on one core.
 pub(crate) struct Taken {
     acks: Acks,
     ticket: Option<Ticket>,
-    /// For `acks=all`.
+    /// Filled only for `acks=all`.
     appended: SmallVec<[Appendee; 2]>,
 }
 
 impl Taken {
-    /// Nothing yet.
+    /// Creates an empty set of appends.
     pub(crate) fn new(acks: Acks) -> Taken {
         Taken { acks, ticket: None, appended: SmallVec::new() }
     }
 
-    /// One batch more, whose result begins at `place` in the answer.
-    pub(crate) fn add(&mut self, key: PartitionKey, appended: &Appended, place: usize) {
+    /// Records an appended batch whose result starts at byte `position` of the response.
+    pub(crate) fn add(&mut self, key: PartitionKey, appended: &Appended, position: usize) {
         self.ticket = self.ticket.max(Some(appended.ticket));
         if self.acks != Acks::Leader {
             let Appended { end, leader_epoch: epoch, .. } = *appended;
-            self.appended.push(Appendee { key, end, epoch, place: place as u32 });
+            self.appended.push(Appendee { key, end, epoch, place: position as u32 });
         }
     }
 
-    /// Whether there is nothing to wait for.
+    /// Whether no batch was appended.
     pub(crate) fn is_empty(&self) -> bool {
         self.ticket.is_none()
     }
 
-    /// What its producer waits for.
+    /// The condition for acknowledging the request.
     pub(crate) fn acks(&self) -> Acks {
         self.acks
     }
 
-    /// The last frame that has any of it.
+    /// The ticket of the last journal frame that holds one of the batches.
     pub(crate) fn ticket(&self) -> Ticket {
         self.ticket.unwrap_or_default()
     }
@@ -119,57 +119,57 @@ impl Taken {
     }
 }
 
-/// A request whose parts are appended on several cores.
+/// Collects the results of a produce request whose batches are appended on several cores.
 pub trait AppendSink {
-    /// One part may be acknowledged but for what it `lacks`, or is refused.
-    fn appended(&self, part: u32, result: Result<Appended, AppendError>, lacks: &Lacks);
+    /// Reports the outcome of one part of the request. `errors` lists failures that occurred after a successful append.
+    fn appended(&self, part: u32, result: Result<Appended, AppendError>, errors: &Lacks);
 }
 
-/// What happens once it may be acknowledged.
+/// The action to take when a produce request can be acknowledged.
 pub(crate) enum Then<R: Runtime> {
-    /// A reply leaves.
+    /// Sends the prepared response to the client.
     Reply(Rc<Outbox<Piece<R>>>, Slot, Reply<Piece<R>>),
-    /// A part of a request is done.
+    /// Completes the local part of a request that spans several cores.
     Part(Rc<dyn AppendSink>, u32, Appended),
-    /// Another core is told.
+    /// Sends the result to the core that received the request.
     Mail {
-        /// Which.
+        /// The core that received the request.
         to: CoreId,
-        /// Its request.
+        /// The ID of the request on that core.
         op: usize,
-        /// The part of it.
+        /// The index of this part within the request.
         part: u32,
-        /// The batch's size, as far as that core was not told of it yet.
+        /// The batch size to release from that core's in-flight budget, or zero if it was already released.
         bytes: usize,
-        /// Where it went.
+        /// The result of the append.
         appended: Appended,
     },
 }
 
-/// One that waits.
+/// A produce request that awaits acknowledgement.
 pub(crate) struct Waiting<R: Runtime> {
-    /// The last frame that has any of what it appended.
+    /// The ticket of the last journal frame that holds one of the request's batches.
     pub(super) ticket: Ticket,
-    /// When it was appended.
+    /// When the batches were appended.
     pub(super) since: Instant,
     pub(super) then: Then<R>,
 }
 
-/// The frame whose requests are being answered.
+/// The journal frame whose requests are being acknowledged, for latency metrics.
 #[derive(Clone, Copy)]
 pub(super) struct Released {
     pub(super) times: FrameTimes,
-    /// Requests of it answered so far.
+    /// The number of the frame's requests acknowledged so far.
     pub(super) acks: u64,
 }
 
-/// What answering takes, and those who wait for this core's journal alone. Its frames become durable in order, so they stand
-/// in one line: a commit takes from its front, and costs nothing for the rest.
+/// A core's acknowledgement state, including the `acks=1` requests, which wait only for the local journal. Frames
+/// become durable in order, so a FIFO queue suffices and a commit visits only the requests that it completes.
 pub struct Acknowledgements<R: Runtime> {
     pub(super) line: RefCell<VecDeque<Waiting<R>>>,
     pub(super) touched: RefCell<Vec<Rc<Outbox<Piece<R>>>>>,
     pub(super) frame: Cell<Option<Released>>,
-    /// The last frame that was counted.
+    /// The ticket of the last frame recorded in the flush metrics.
     pub(super) counted: Cell<u64>,
 }
 

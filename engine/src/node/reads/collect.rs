@@ -1,14 +1,14 @@
 //! Reads partitions of one core for a fetch.
 //!
-//! | where they are | what the answer holds |
+//! | source of the batches | the response holds |
 //! |---|---|
-//! | in memory | the log's own slices, as far as the budget for them goes; beyond it copies |
-//! | on the disk, one partition alone | the memory that it was read into, up to [`STEP_BYTES`]; beyond it copies |
-//! | on the disk, beside others | copies |
+//! | memory | slices of the log's buffers within the lease budget, otherwise copies |
+//! | disk, one partition | the read buffers, up to [`STEP_BYTES`], otherwise copies |
+//! | disk, several partitions | copies |
 //!
-//! Reads from the disk wait for memory that all readers of the core share. Who kept some of it for an answer and
-//! waited for more could wait for ever beside others like him, so a read of several gives it back once its records are
-//! copied. Room for the copies was taken before the first read, by the core that answers.
+//! Disk reads wait for buffers that all readers on the core share. Fetches that held some buffers while waiting for
+//! more could deadlock, so a read of several partitions copies the records and releases each buffer. The core that
+//! serves the fetch reserves memory for those copies before the first read.
 
 use std::cell::{Cell, RefCell};
 
@@ -22,41 +22,43 @@ use crate::node::connection::leases::LeaseGuard;
 use crate::node::core::Core;
 use crate::shard::{Bounds, FetchError, Hot, Isolation};
 
-/// Partitions that one fetch reads from a core's disk at the same time.
+/// The number of partitions that one fetch reads from disk concurrently on one core.
 const LANES: usize = 16;
 
-/// The most that is read of a partition before it is copied, in bytes: a larger batch comes in one piece.
+/// The number of bytes read from a partition before they are copied. A larger batch is still read whole.
 pub(crate) const STEP_BYTES: usize = 1024 * 1024;
 
-/// Batches that are smaller in the mean, in bytes, are copied: a row of tiny slices costs more.
+/// Slices with a smaller average size in bytes are copied, which is cheaper than sending many tiny slices.
 const SLICE_BYTES_MIN: usize = 2 * 1024;
 
-/// What a read may do.
+/// Options for reading the partitions of one core for a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct Manner {
-    /// The first partition gives a batch whatever its size, if that is in memory or the partition is alone.
+    /// The first partition returns at least one batch regardless of its size limit, provided that the batch is in
+    /// memory or `is_only_read` applies.
     pub whole: bool,
-    /// It is the only partition that its fetch reads until the answer is sent, or what it holds is copied.
+    /// The fetch reads no other partition before it sends the response or copies these records, so it can keep the disk
+    /// read buffers without risking a deadlock.
     pub alone: bool,
 }
 
-/// What was found of one partition.
+/// The result of reading one partition, on the core that hosts it.
 pub(crate) struct Found<R: Runtime> {
-    /// The bounds when the read began.
+    /// The partition's offset bounds at the time of the read.
     pub(crate) bounds: Bounds,
     pub(crate) records: Records<R>,
-    /// The aborted transactions that touch them, for who reads committed ones.
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub(crate) aborted: Vec<AbortedTxn>,
 }
 
 /// Whole batches, in order.
 pub(crate) enum Records<R: Runtime> {
-    /// Where they lie.
+    /// Slices of the buffers that already hold the batches.
     Kept(SmallVec<[Slice<Chunk<R>>; 4]>),
     Copied(Vec<Vec<u8>>),
 }
 
-/// What they lie in, at most, bytes: a slice holds all that was read with it.
+/// An upper bound on the bytes that the slices pin. Each slice keeps its whole read buffer alive.
 fn memory_of<C>(slices: &[Slice<C>]) -> usize {
     slices.len() * IO_BYTES_MAX
 }
@@ -72,48 +74,49 @@ async fn copy<R: Runtime>(core: &Core<R>, slices: &[Slice<Chunk<R>>]) -> Vec<u8>
 }
 
 impl<R: Runtime> Core<R> {
-    /// Reads partitions of this core, each up to its own limit. `lease` is charged with what the answer keeps of the
-    /// log's memory.
+    /// Reads partitions of this core, each up to its own limit. Log buffers that the result pins are
+    /// charged to `lease`.
     pub(crate) async fn collect(
         &self,
-        wants: &[ReadWant],
-        manner: Manner,
+        requests: &[ReadWant],
+        options: Manner,
         lease: &mut LeaseGuard,
     ) -> Vec<Result<Found<R>, FetchError>> {
         let mut allowed = self.leases.allowance();
-        let mut found = Vec::with_capacity(wants.len());
-        for (place, want) in wants.iter().enumerate() {
-            found.push(self.collect_hot(want, manner.whole && place == 0, &mut allowed, lease).await);
+        let mut results = Vec::with_capacity(requests.len());
+        for (index, request) in requests.iter().enumerate() {
+            results.push(self.collect_hot(request, options.whole && index == 0, &mut allowed, lease).await);
         }
-        let cold: Vec<usize> = (0..wants.len()).filter(|&place| found[place].is_none()).collect();
-        if let ([place], true) = (&cold[..], manner.alone) {
-            let kept_max = self.leases.allowance_from_disk();
-            let read = self.collect_cold(&wants[*place], manner.whole, kept_max).await;
+        let cold: Vec<usize> = (0..requests.len()).filter(|&index| results[index].is_none()).collect();
+        if let ([index], true) = (&cold[..], options.alone) {
+            let pinned_max = self.leases.allowance_from_disk();
+            let read = self.collect_cold(&requests[*index], options.whole, pinned_max).await;
             if let Ok(Found { records: Records::Kept(slices), .. }) = &read {
                 lease.grow(memory_of(slices));
             }
-            found[*place] = Some(read);
+            results[*index] = Some(read);
         } else {
-            let (next, found) = (Cell::new(0), RefCell::new(&mut found));
-            let lane = async || {
-                while let Some(&place) = cold.get(next.replace(next.get() + 1)) {
-                    let read = self.collect_cold(&wants[place], false, 0).await;
-                    found.borrow_mut()[place] = Some(read);
+            let (next, results) = (Cell::new(0), RefCell::new(&mut results));
+            let worker = async || {
+                while let Some(&index) = cold.get(next.replace(next.get() + 1)) {
+                    let read = self.collect_cold(&requests[index], false, 0).await;
+                    results.borrow_mut()[index] = Some(read);
                 }
             };
-            join_all((0..LANES.min(cold.len())).map(|_| lane())).await;
+            join_all((0..LANES.min(cold.len())).map(|_| worker())).await;
         }
-        found.into_iter().map(|read| read.expect("each was read")).collect()
+        results.into_iter().map(|read| read.expect("every partition was read")).collect()
     }
 
-    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their offset on the original.
-    fn consumer_error(&self, want: &ReadWant, error: FetchError) -> FetchError {
+    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their
+    /// offset on the original.
+    fn consumer_error(&self, request: &ReadWant, error: FetchError) -> FetchError {
         match error {
-            FetchError::Fenced(range) if self.expects_repair(want.key, &range) => {
+            FetchError::Fenced(range) if self.expects_repair(request.key, &range) => {
                 FetchError::Repairing(range)
             }
             FetchError::OutOfRange(bounds)
-                if want.from >= bounds.log_start && self.may_lack_log_end(want.key) =>
+                if request.from >= bounds.log_start && self.may_lack_log_end(request.key) =>
             {
                 FetchError::Moved
             }
@@ -121,24 +124,24 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// What is in memory; `None` where the disk must be asked.
+    /// Reads a partition from memory. Returns `None` if the records must be read from disk.
     async fn collect_hot(
         &self,
-        want: &ReadWant,
-        whole: bool,
+        request: &ReadWant,
+        at_least_one: bool,
         allowed: &mut usize,
         lease: &mut LeaseGuard,
     ) -> Option<Result<Found<R>, FetchError>> {
         let mut slices = SmallVec::new();
-        let (limits, give) = ((want.bytes_max, whole), |slice| slices.push(slice));
+        let (limits, push) = ((request.bytes_max, at_least_one), |slice| slices.push(slice));
         let (bounds, bytes, aborted) =
-            match self.shard.read_hot(want.isolation, want.key, want.from, limits, give) {
-                Err(error) => return Some(Err(self.consumer_error(want, error))),
+            match self.shard.read_hot(request.isolation, request.key, request.from, limits, push) {
+                Err(error) => return Some(Err(self.consumer_error(request, error))),
                 Ok((Hot::Cold(_), _)) => return None,
                 Ok((Hot::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
             };
-        // Nobody took room for copies of a batch that is above its limit.
-        let keep = bytes > want.bytes_max
+        // No memory was reserved for copying a batch that exceeds the partition's limit.
+        let keep = bytes > request.bytes_max
             || (bytes <= *allowed && bytes >= slices.len() * SLICE_BYTES_MIN)
             || slices.len() <= 1 && bytes <= *allowed;
         let records = if keep {
@@ -151,50 +154,52 @@ impl<R: Runtime> Core<R> {
         Some(Ok(Found { bounds, records, aborted }))
     }
 
-    /// Reads on, from the disk at first, until the limit is reached or nothing more is there. All of it is kept where it was
-    /// read to if it takes `kept_max` bytes of memory at most and came at once; so is a batch above the limit.
+    /// Reads a partition, starting on disk, up to its size limit or the end of the readable log. The records stay in
+    /// the read buffers if a single read returned them all and pins at most `pinned_max` bytes, or if the first batch
+    /// exceeds the size limit. Otherwise they are copied.
     async fn collect_cold(
         &self,
-        want: &ReadWant,
-        whole: bool,
-        kept_max: usize,
+        request: &ReadWant,
+        at_least_one: bool,
+        pinned_max: usize,
     ) -> Result<Found<R>, FetchError> {
-        let (mut next, mut left, mut step) = (want.from, want.bytes_max, STEP_BYTES);
+        let (mut next, mut remaining, mut step) = (request.from, request.bytes_max, STEP_BYTES);
         let mut copies = Vec::new();
         let mut bounds = None;
         let mut aborted = Vec::new();
         loop {
-            step = step.min(left);
-            let at_least_one = whole && copies.is_empty();
-            let read = match want.isolation {
-                Isolation::ReadUncommitted => self.shard.read(want.key, next, step, at_least_one).await,
+            step = step.min(remaining);
+            let needs_batch = at_least_one && copies.is_empty();
+            let read = match request.isolation {
+                Isolation::ReadUncommitted => self.shard.read(request.key, next, step, needs_batch).await,
                 Isolation::ReadCommitted => {
-                    self.shard.read_committed(want.key, next, step, at_least_one).await
+                    self.shard.read_committed(request.key, next, step, needs_batch).await
                 }
             };
             let fetched = match read {
                 Ok(fetched) => fetched,
-                // The next fetch begins there, and is told.
+                // Return the records read so far. The next fetch starts at the failing offset and gets the error.
                 Err(_) if !copies.is_empty() => break,
-                Err(error) => return Err(self.consumer_error(want, error)),
+                Err(error) => return Err(self.consumer_error(request, error)),
             };
-            // The last read may have seen more than the first: the answer says how far all of it goes.
+            // The log may grow between reads. Use the latest bounds, so that they cover all returned records.
             let bounds = *bounds.insert(fetched.bounds);
-            let covers = step >= left;
+            let covers = step >= remaining;
             if fetched.bytes == 0 && fetched.full && !covers {
                 step *= 2;
                 continue;
             }
             let from = std::mem::replace(&mut next, fetched.next);
-            // What began before this read touches the one before too, which has named it, whenever it ended.
+            // A transaction that began before this read also overlaps the previous read, which has already listed it.
             aborted
                 .extend(fetched.aborted.into_iter().filter(|more| copies.is_empty() || more.first >= from));
-            left = left.saturating_sub(fetched.bytes);
+            remaining = remaining.saturating_sub(fetched.bytes);
             // A read also ends where its segment does.
             let last = (fetched.full && covers)
                 || fetched.bytes == 0
-                || next >= fetched.bounds.end_for(want.isolation);
-            let keep = (last && memory_of(&fetched.slices) <= kept_max) || fetched.bytes > want.bytes_max;
+                || next >= fetched.bounds.end_for(request.isolation);
+            let keep =
+                (last && memory_of(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
             if keep && copies.is_empty() {
                 return Ok(Found { bounds, records: Records::Kept(fetched.slices), aborted });
             }
@@ -203,7 +208,7 @@ impl<R: Runtime> Core<R> {
                 break;
             }
         }
-        let bounds = bounds.expect("something was read");
+        let bounds = bounds.expect("at least one read succeeded");
         Ok(Found { bounds, records: Records::Copied(copies), aborted })
     }
 }

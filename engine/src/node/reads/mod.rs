@@ -1,10 +1,10 @@
-//! Reads for a fetch, here or lent by another core.
+//! Reads records for a fetch, from partitions on this core or on another core.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `want` | what is asked of a partition, and what it gives |
-//! | `read` | reads here, or borrows from another core |
-//! | `collect` | what is sent from where it lies, and what is copied |
+//! | `types` | the request and result of a partition read, and the buffers lent to other cores |
+//! | `read` | reads locally, or borrows buffers from the core that hosts the partitions |
+//! | `collect` | which batches are sent from the log's buffers and which are copied |
 
 pub(crate) mod collect;
 pub(crate) mod read;

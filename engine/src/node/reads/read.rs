@@ -1,4 +1,4 @@
-//! Reads for a fetch, here or lent by another core.
+//! Runs a fetch's reads on the core that hosts the partitions. Another core lends its buffers instead of copying them.
 
 use std::rc::Rc;
 
@@ -13,31 +13,31 @@ use crate::node::core::Core;
 use crate::node::mailbox::mail::Mail;
 use crate::shard::{Bounds, FetchError, Glance, Hot, Place};
 
-/// Record bytes that another core holds.
+/// A handle to record bytes in a buffer that another core owns.
 type Lent<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
 
-/// What a read on another core brings back.
+/// The result of a read on another core.
 struct Borrowed<R: Runtime> {
     loan: Option<usize>,
     slices: Vec<Lent<R>>,
     reads: Vec<Result<OfPartition, FetchError>>,
 }
 
-/// What was read of one partition, with the aborted transactions that touch it.
+/// The bounds, records and overlapping aborted transactions of a partition that was read on another core.
 type OfPartition = (Bounds, Brought, Vec<AbortedTxn>);
 
-/// Record bytes of one partition.
+/// The records of a partition that was read on another core.
 enum Brought {
-    /// So many of the lent slices.
+    /// The number of consecutive lent slices that belong to the partition.
     Lent(usize),
     Copied(Vec<Vec<u8>>),
 }
 
-/// What one core gave.
+/// The results of a fetch's reads on one core.
 pub struct Answer<R: Runtime> {
-    /// Each partition that was asked for, in that order.
+    /// One result for each requested partition, in request order.
     pub reads: Vec<Result<Gave<R>, FetchError>>,
-    /// What of it lies in this core's log memory.
+    /// The lease for the calling core's log buffers that the results pin.
     pub log: LeaseGuard,
 }
 
@@ -46,26 +46,28 @@ impl<R: Runtime> Core<R> {
     pub async fn peek_all(
         self: &Rc<Self>,
         at: CoreId,
-        places: Vec<Place>,
+        positions: Vec<Place>,
     ) -> Vec<Result<Glance, FetchError>> {
-        self.call(at, move |core| async move { places.into_iter().map(|place| core.glance(place)).collect() })
-            .await
+        self.call(at, move |core| async move {
+            positions.into_iter().map(|position| core.glance(position)).collect()
+        })
+        .await
     }
 
-    /// Reads one partition of this core if it is in memory there: `None` where the disk must be asked.
+    /// Reads a partition of this core from memory into `pieces`. Returns `None` if the records must be read from disk.
     ///
     /// # Errors
     /// See [`FetchError`].
     pub fn read_hot(
         &self,
-        want: ReadWant,
+        request: ReadWant,
         at_least_one: bool,
         pieces: &mut Vec<Piece<R>>,
     ) -> Result<Option<Read>, FetchError> {
         let start = pieces.len();
-        let give = |slice| pieces.push(Piece::Own(slice));
-        let limits = (want.bytes_max, at_least_one);
-        match self.shard.read_hot(want.isolation, want.key, want.from, limits, give)? {
+        let push = |slice| pieces.push(Piece::Own(slice));
+        let limits = (request.bytes_max, at_least_one);
+        match self.shard.read_hot(request.isolation, request.key, request.from, limits, push)? {
             (Hot::Served { bounds, bytes, .. }, aborted) => {
                 Ok(Some(Read { bounds, pieces: start..pieces.len(), bytes, aborted }))
             }
@@ -73,40 +75,42 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Reads partitions of one core, this one or another, each up to its own limit. What is not copied stays in the log's
-    /// memory: here the lease that comes back is charged with it, and another core lends it.
-    pub async fn read_at(self: &Rc<Self>, at: CoreId, wants: Vec<ReadWant>, manner: Manner) -> Answer<R> {
-        let mut log = self.leases.charge(0);
+    /// Reads partitions on core `at`, each up to its own limit. Records that are not copied stay in the
+    /// log's buffers. Local buffers are charged to the returned lease, and another core's buffers are on
+    /// loan until the pieces are dropped.
+    pub async fn read_at(self: &Rc<Self>, at: CoreId, requests: Vec<ReadWant>, options: Manner) -> Answer<R> {
+        let mut lease = self.leases.charge(0);
         let reads = if at == self.id {
-            self.read(&wants, manner, &mut log).await
+            self.read(&requests, options, &mut lease).await
         } else {
-            self.borrow(at, wants, manner).await
+            self.borrow(at, requests, options).await
         };
-        Answer { reads, log }
+        Answer { reads, log: lease }
     }
 
     async fn read(
         &self,
-        wants: &[ReadWant],
-        manner: Manner,
+        requests: &[ReadWant],
+        options: Manner,
         lease: &mut LeaseGuard,
     ) -> Vec<Result<Gave<R>, FetchError>> {
         let pieces = |records| match records {
             Records::Kept(slices) => slices.into_iter().map(Piece::Own).collect(),
             Records::Copied(copies) => copied(copies),
         };
-        let found = self.collect(wants, manner, lease).await.into_iter();
-        let gave = |Found { bounds, records, aborted }| Gave { bounds, pieces: pieces(records), aborted };
-        found.map(|read| read.map(gave)).collect()
+        let collected = self.collect(requests, options, lease).await.into_iter();
+        let to_result =
+            |Found { bounds, records, aborted }| Gave { bounds, pieces: pieces(records), aborted };
+        collected.map(|read| read.map(to_result)).collect()
     }
 
     async fn borrow(
         self: &Rc<Self>,
         at: CoreId,
-        wants: Vec<ReadWant>,
-        manner: Manner,
+        requests: Vec<ReadWant>,
+        options: Manner,
     ) -> Vec<Result<Gave<R>, FetchError>> {
-        let borrowed = self.call(at, move |core| async move { core.lend(&wants, manner).await }).await;
+        let borrowed = self.call(at, move |core| async move { core.lend(&requests, options).await }).await;
         let loan = borrowed.loan.map(|id| {
             let core = self.clone();
             Rc::new(<R::Loan as Loan<_>>::new(borrowed.slices, move || {
@@ -114,43 +118,44 @@ impl<R: Runtime> Core<R> {
             }))
         });
         let mut next = 0;
-        let mut pieces = |brought| match brought {
+        let mut pieces = |records| match records {
             Brought::Copied(copies) => copied(copies),
             Brought::Lent(slices) => {
                 let range = next..next + slices;
                 next += slices;
-                let piece = |index| Piece::Lent { loan: loan.clone().expect("slices are lent"), index };
+                let piece =
+                    |index| Piece::Lent { loan: loan.clone().expect("lent slices have a loan"), index };
                 range.map(piece).collect()
             }
         };
         let reads = borrowed.reads.into_iter();
-        let mut gave = |(bounds, brought, aborted)| Gave { bounds, pieces: pieces(brought), aborted };
-        reads.map(|read| read.map(&mut gave)).collect()
+        let mut to_result = |(bounds, records, aborted)| Gave { bounds, pieces: pieces(records), aborted };
+        reads.map(|read| read.map(&mut to_result)).collect()
     }
 
-    async fn lend(&self, wants: &[ReadWant], manner: Manner) -> Borrowed<R> {
+    async fn lend(&self, requests: &[ReadWant], options: Manner) -> Borrowed<R> {
         let mut lease = self.leases.charge(0);
-        let mut kept: Vec<Slice<Chunk<R>>> = Vec::new();
-        let mut brought = |Found { bounds, records, aborted }| match records {
+        let mut pinned: Vec<Slice<Chunk<R>>> = Vec::new();
+        let mut to_remote = |Found { bounds, records, aborted }| match records {
             Records::Kept(slices) => {
                 let count = slices.len();
-                kept.extend(slices);
+                pinned.extend(slices);
                 (bounds, Brought::Lent(count), aborted)
             }
             Records::Copied(copies) => (bounds, Brought::Copied(copies), aborted),
         };
-        let found = self.collect(wants, manner, &mut lease).await.into_iter();
-        let reads = found.map(|read| read.map(&mut brought)).collect();
-        let slices: Vec<Lent<R>> = kept.iter().map(<R::Loan as Loan<_>>::lend).collect();
-        let loan = (!kept.is_empty()).then(|| {
+        let collected = self.collect(requests, options, &mut lease).await.into_iter();
+        let reads = collected.map(|read| read.map(&mut to_remote)).collect();
+        let slices: Vec<Lent<R>> = pinned.iter().map(<R::Loan as Loan<_>>::lend).collect();
+        let loan = (!pinned.is_empty()).then(|| {
             self.counters.loans.add(1);
-            self.loans.open.borrow_mut().insert((kept, lease))
+            self.loans.open.borrow_mut().insert((pinned, lease))
         });
         Borrowed { loan, slices, reads }
     }
 }
 
 fn copied<R: Runtime>(copies: Vec<Vec<u8>>) -> Vec<Piece<R>> {
-    let there = copies.into_iter().filter(|bytes| !bytes.is_empty());
-    there.map(|bytes| Piece::Copied(Rc::new(bytes))).collect()
+    let non_empty = copies.into_iter().filter(|bytes| !bytes.is_empty());
+    non_empty.map(|bytes| Piece::Copied(Rc::new(bytes))).collect()
 }

@@ -1,4 +1,4 @@
-//! What is asked of a partition, and what it gives.
+//! The request and result of a partition read, and the buffers lent to other cores.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -12,45 +12,45 @@ use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::Piece;
 use crate::shard::{Bounds, Isolation};
 
-/// A partition that a fetch asks for.
+/// A request to read one partition for a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadWant {
-    /// Which.
+    /// The partition.
     pub key: PartitionKey,
-    /// From where.
+    /// The fetch offset.
     pub from: Offset,
-    /// Most bytes of it.
+    /// The maximum number of bytes to return.
     pub bytes_max: usize,
-    /// What the reader wants to see of transactions.
+    /// The consumer's isolation level.
     pub isolation: Isolation,
 }
 
-/// What was read of one partition.
+/// The result of reading a local partition from memory.
 pub struct Read {
-    /// The bounds when the read began.
+    /// The partition's offset bounds at the time of the read.
     pub bounds: Bounds,
-    /// Where in the caller's list the record bytes are.
+    /// The indexes of the records in the caller's list of pieces.
     pub pieces: Range<usize>,
-    /// Their number.
+    /// The size of the records in bytes.
     pub bytes: usize,
-    /// The aborted transactions that touch them, for who reads committed ones.
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub aborted: Vec<AbortedTxn>,
 }
 
-/// What was read of one partition, on whatever core.
+/// The result of reading one partition on any core.
 pub struct Gave<R: Runtime> {
-    /// The bounds when the read began.
+    /// The partition's offset bounds at the time of the read.
     pub bounds: Bounds,
     /// The record bytes.
     pub pieces: Vec<Piece<R>>,
-    /// The aborted transactions that touch them, for who reads committed ones.
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub aborted: Vec<AbortedTxn>,
 }
 
-/// Slices that another core holds, and the charge on this core's log memory for them.
+/// Slices lent to another core, and the lease that accounts for them on this core.
 pub(super) type Lending<R> = (Vec<Slice<Chunk<R>>>, LeaseGuard);
 
-/// Slices that other cores hold: kept here until they are released.
+/// Keeps the slices lent to other cores alive until those cores release them.
 pub struct Loans<R: Runtime> {
     pub(super) open: RefCell<Slab<Lending<R>>>,
 }

@@ -1,28 +1,29 @@
-//! How many partitions a core holds and leads, and how many of them lack a leader or in-sync replicas: for the pages of the broker.
+//! Partition counts of one core for metrics and admin pages: hosted, led, under-replicated and offline.
 
 use crate::base::NodeId;
 use crate::metadata::Partition;
 
-/// Partitions, as the metadata that this broker knows has them.
+/// Partition counts of one core, according to this broker's metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionCounts {
-    /// Held by this core.
+    /// Partitions with a replica on this core.
     pub held: u64,
-    /// Led by it.
+    /// Partitions that this core leads.
     pub led: u64,
-    /// Led by it, with fewer in-sync replicas than replicas.
+    /// Partitions that this core leads and whose ISR is smaller than the replication factor.
     pub under_replicated: u64,
-    /// Held by it, with a leader, and with fewer in-sync replicas than `min.insync.replicas`; all replicas, where there are fewer.
+    /// Partitions on this core that have a leader and an ISR below `min.insync.replicas`, capped at the
+    /// replication factor.
     pub below_min_in_sync: u64,
-    /// Held by it, without a leader.
+    /// Partitions on this core that have no leader.
     pub leaderless: u64,
-    /// Without a leader, on whichever brokers they lie.
+    /// Partitions in the whole cluster that have no leader.
     pub leaderless_anywhere: u64,
 }
 
 impl PartitionCounts {
-    /// Counts one that this core of `node` holds.
-    pub(super) fn add(&mut self, partition: &Partition, node: NodeId, in_sync_min: usize) {
+    /// Counts a partition that has a replica on this core. `node` is this broker's ID.
+    pub(super) fn add(&mut self, partition: &Partition, node: NodeId, min_isr: usize) {
         let (replicas, in_sync) = (partition.replication_factor(), partition.isr.len());
         self.held += 1;
         let Some(leader) = partition.leader else {
@@ -31,10 +32,10 @@ impl PartitionCounts {
         };
         self.led += u64::from(leader == node);
         self.under_replicated += u64::from(leader == node && in_sync < replicas);
-        self.below_min_in_sync += u64::from(in_sync < in_sync_min.min(replicas));
+        self.below_min_in_sync += u64::from(in_sync < min_isr.min(replicas));
     }
 
-    /// These, with the counts of some topics exchanged.
+    /// Returns the totals after the counts of some topics have changed from `old` to `new`.
     pub(super) fn exchanged(self, old: PartitionCounts, new: PartitionCounts) -> PartitionCounts {
         let of = |count: fn(PartitionCounts) -> u64| count(self) + count(new) - count(old);
         PartitionCounts {
@@ -70,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_counts_where_it_is_led_and_what_it_lacks_wherever_it_is_held() {
+    fn under_replicated_counts_on_the_leader_and_under_min_isr_on_every_replica() {
         let mut counts = PartitionCounts::default();
         for (isr, leader) in [(&[1, 2, 3][..], Some(1)), (&[1, 2], Some(1)), (&[2], Some(2)), (&[3], None)] {
             counts.add(&partition(&[1, 2, 3], isr, leader), NodeId(1), 2);
@@ -87,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_alone_lacks_nothing_whatever_its_topics_ask_for() {
+    fn a_single_replica_is_never_under_min_isr() {
         let mut counts = PartitionCounts::default();
         counts.add(&partition(&[1], &[1], Some(1)), NodeId(1), 2);
         assert_eq!(counts, PartitionCounts { held: 1, led: 1, ..PartitionCounts::default() });

@@ -19,27 +19,28 @@ use crate::shard::ReplicaEnds;
 pub(super) type ShortLog = (PartitionKey, LeaderEpoch, MissingRecords);
 
 impl<R: Runtime> Core<R> {
-    /// On a follower: the offset from which the leader lacks committed records, if `copy` would truncate any.
-    pub(super) fn committed_divergence(&self, copy: &Copy) -> Option<Offset> {
-        let Copy { key, from, before, .. } = *copy;
+    /// On a follower: the offset from which the leader lacks committed records, if `request` would truncate any.
+    pub(super) fn committed_divergence(&self, request: &Copy) -> Option<Offset> {
+        let Copy { key, from, before: previous_epoch, .. } = *request;
         let (ends, committed) = (self.shard.replica_ends(key)?, self.shard.committed_end(key));
-        // An unclean election resets the high watermark to the log start, which may itself be beyond the new leader's log.
+        // An unclean election resets the high watermark to the log start, which may itself be beyond the
+        // new leader's log.
         if committed == ends.log_start && self.had_unclean_election(key) {
             return None;
         }
-        if copy.manner == Manner::Anew {
+        if request.manner == Manner::Anew {
             // The logs diverge somewhere below the leader's log start.
             return (from < committed).then_some(Offset::ZERO);
         }
         let is_compacted =
             self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.settings.cleanup.compacts());
-        let is_resent = is_resent(copy, committed, is_compacted);
-        let to = self.shard.agreed_end(key, before, from).min(from);
+        let is_resent = is_resent(request, committed, is_compacted);
+        let to = self.shard.agreed_end(key, previous_epoch, from).min(from);
         (to < committed && !is_resent).then_some(to)
     }
 
-    /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed, because
-    /// the local high watermark lags behind the acknowledgements.
+    /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed,
+    /// because the local high watermark lags behind the acknowledgements.
     pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaEnds) {
         let Some(ends) = self.shard.replica_ends(key) else { return };
         let unclean_epoch = self.catalog().image().partition(key).and_then(|state| state.unclean_epoch);
@@ -73,9 +74,10 @@ impl<R: Runtime> Core<R> {
         resolved.sort_unstable();
         let catalog = self.catalog();
         for (key, epoch, missing) in logs {
-            if let Some(led) = self.replicas.led.borrow_mut().get_mut(&key).filter(|led| led.epoch() == epoch)
+            if let Some(leader) =
+                self.replicas.led.borrow_mut().get_mut(&key).filter(|leader| leader.epoch() == epoch)
             {
-                led.missing_records_handled();
+                leader.missing_records_handled();
             }
             let topic = catalog.topic_by_id(key.topic).map_or("", |entry| &entry.topic.name);
             let (partition, follower, offset) = (key.index, missing.follower.0, missing.from.0);
@@ -114,17 +116,18 @@ impl<R: Runtime> Core<R> {
     }
 }
 
-/// Whether the logs only seem to diverge below `committed`, so that the leader has the truncated records and resends them.
+/// Whether the logs only seem to diverge below `committed`, so that the leader has the truncated records
+/// and resends them.
 ///
-/// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap with the
-/// epoch before it, and a gap at the log start with the epoch after it.
-fn is_resent(copy: &Copy, committed: Offset, is_compacted: bool) -> bool {
+/// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap
+/// with the epoch before it, and a gap at the log start with the epoch after it.
+fn is_resent(request: &Copy, committed: Offset, is_compacted: bool) -> bool {
     // Without gaps the epochs are exact, so the leader has different records unless it has deleted them all.
     if !is_compacted {
-        return copy.log_start >= committed;
+        return request.log_start >= committed;
     }
-    let may_start_with_gap = copy.from <= copy.log_start && copy.tombstones != Tombstones::Complete;
-    copy.high_watermark >= committed && (copy.from >= committed || may_start_with_gap)
+    let may_start_with_gap = request.from <= request.log_start && request.tombstones != Tombstones::Complete;
+    request.high_watermark >= committed && (request.from >= committed || may_start_with_gap)
 }
 
 fn resolution(catalog: &Catalog, &(key, epoch, missing): &ShortLog) -> Option<MetadataRecord> {
@@ -152,7 +155,7 @@ mod tests {
             (20, 80, Tombstones::Complete, false, false),
             (0, 80, Tombstones::MayBeMissing, false, false),
         ] {
-            let copy = Copy {
+            let request = Copy {
                 key: PartitionKey::default(),
                 epoch: LeaderEpoch(2),
                 turn: 0,
@@ -164,7 +167,7 @@ mod tests {
                 tombstones,
                 records: bytes::Bytes::new(),
             };
-            assert_eq!(is_resent(&copy, Offset(20), is_compacted), expected, "{copy:?}");
+            assert_eq!(is_resent(&request, Offset(20), is_compacted), expected, "{request:?}");
         }
     }
 }

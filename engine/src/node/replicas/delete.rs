@@ -1,4 +1,4 @@
-//! A client deletes records: it is told so once no in-sync replica would serve them as the next leader.
+//! DeleteRecords on a replicated partition. It succeeds once no ISR member would serve the records if it were elected.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,32 +9,32 @@ use crate::io::Runtime;
 use crate::node::core::Core;
 use crate::shard::{DeleteRecords, DeleteRecordsError};
 
-/// How often it looks.
+/// How often a deletion checks the progress of the followers.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 impl<R: Runtime> Core<R> {
-    /// Deletes records here, and waits for other in-sync replicas up to `limit`. Each outcome is the log start, or why there is
-    /// none; `None` where others take longer. They follow all the same.
+    /// Deletes records on the leader and waits up to `timeout` for the ISR to do the same. Each outcome is the new log
+    /// start offset, an error, or `None` on timeout. Followers still apply a deletion that timed out.
     pub(in crate::node) async fn delete_everywhere(
         self: &Rc<Self>,
-        wants: &[DeleteRecords],
-        limit: Duration,
+        deletions: &[DeleteRecords],
+        timeout: Duration,
     ) -> Vec<Option<Result<Offset, DeleteRecordsError>>> {
-        let outcomes = self.shard.delete_records(wants).await;
-        let told = |(want, outcome): (&DeleteRecords, Result<_, _>)| {
-            Some(outcome.map_err(|error| self.refusal_to_delete(want.key, error)))
+        let outcomes = self.shard.delete_records(deletions).await;
+        let client_outcome = |(deletion, outcome): (&DeleteRecords, Result<_, _>)| {
+            Some(outcome.map_err(|error| self.refusal_to_delete(deletion.key, error)))
         };
-        let mut outcomes: Vec<_> = wants.iter().zip(outcomes).map(told).collect();
-        let give_up = self.monotonic().after(limit);
-        for (want, outcome) in wants.iter().zip(&mut outcomes) {
+        let mut outcomes: Vec<_> = deletions.iter().zip(outcomes).map(client_outcome).collect();
+        let deadline = self.monotonic().after(timeout);
+        for (deletion, outcome) in deletions.iter().zip(&mut outcomes) {
             let Some(Ok(log_start)) = *outcome else { continue };
-            self.replicas.stir_one(want.key, self.monotonic());
+            self.replicas.stir_one(deletion.key, self.monotonic());
             *outcome = loop {
-                match self.has_deleted(want.key, log_start) {
+                match self.has_deleted(deletion.key, log_start) {
                     None => break Some(Err(DeleteRecordsError::Moved)),
-                    Some(true) if !self.has_elr(want.key) => break Some(Ok(log_start)),
-                    Some(_) if self.monotonic() >= give_up => break None,
-                    Some(true) => self.demote_elr(want.key).await,
+                    Some(true) if !self.has_elr(deletion.key) => break Some(Ok(log_start)),
+                    Some(_) if self.monotonic() >= deadline => break None,
+                    Some(true) => self.demote_elr(deletion.key).await,
                     Some(false) => self.runtime.sleep(LOOK_EVERY).await,
                 }
             };
@@ -56,10 +56,10 @@ impl<R: Runtime> Core<R> {
         self.runtime.sleep(LOOK_EVERY).await;
     }
 
-    /// Whether all in-sync replicas have; `None` if another broker leads.
+    /// Whether the whole ISR has deleted the records below `log_start`, or `None` if this broker is not the leader.
     fn has_deleted(&self, key: PartitionKey, log_start: Offset) -> Option<bool> {
         let catalog = self.catalog();
-        // Of a partition that has gone elsewhere meanwhile, this broker knows nothing any more.
+        // This broker no longer tracks the followers if the leadership has moved.
         let state = catalog.image().partition(key).filter(|state| state.leader == Some(self.node.id))?;
         if state.replicas.len() > 1 && !planted(Bug::DeleteAlone) {
             self.replicas.has_deleted(key, log_start)

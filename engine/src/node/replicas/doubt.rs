@@ -1,11 +1,13 @@
-//! What a leader does not deny while another may have taken its place unnoticed.
+//! Turns fatal client errors into retriable ones while this leader may have been replaced without knowing it.
 //!
-//! A leader that is cut off can acknowledge nothing, but it could still refuse: its successor has the batches that seem to be missing before a
-//! producer's next one, and the records that a consumer has read. Clients take such a refusal as final. librdkafka's producer ends for good, and a
-//! consumer goes where `auto.offset.reset` says. So they are sent to look for the leader instead.
+//! An isolated leader cannot commit records, but it could still reject valid requests. The new leader may have the
+//! batches that look like a producer's sequence gap, or the offsets that look out of range for a consumer. Clients
+//! treat these errors as final: librdkafka's producer fails permanently, and a consumer applies `auto.offset.reset`.
+//! They are therefore told to look up the leader again instead.
 //!
-//! A successor is one of the in-sync replicas, and is elected when this broker has been out of reach: by then the connection to it has ended or
-//! fallen silent, and over a new one it refuses copies. A leader that is not replaced has its doubt only until that follower answers or is out of sync.
+//! A new leader comes from the ISR and is elected only after this broker was unreachable. By then the connection to it
+//! has closed or timed out, and on a new connection it refuses replication. A leader that was not replaced is uncertain
+//! only until that follower responds or leaves the ISR.
 
 use crate::base::{LeaderEpoch, PartitionKey};
 use crate::io::Runtime;
@@ -16,16 +18,16 @@ use crate::shard::{AppendError, DeleteRecordsError, FetchError, Glance, Place};
 
 impl<R: Runtime> Core<R> {
     fn may_be_replaced(&self, key: PartitionKey) -> bool {
-        self.replicas.led.borrow().get(&key).is_some_and(|led| !led.is_followed())
+        self.replicas.led.borrow().get(&key).is_some_and(|leader| !leader.is_followed())
     }
 
-    /// What a producer is told of a batch that the log has refused.
+    /// Replaces a sequence-gap error with `NotLeader` if this leader may be stale.
     pub(in crate::node) fn refusal(&self, key: PartitionKey, error: AppendError) -> AppendError {
         let is_gap = matches!(error, AppendError::Producer(ProducerError::OutOfOrder { .. }));
         if is_gap && self.may_be_replaced(key) { AppendError::NotLeader } else { error }
     }
 
-    /// What somebody is told whose records the log has not deleted.
+    /// Makes the error for a deletion above the high watermark retriable if this leader may be stale.
     pub(super) fn refusal_to_delete(
         &self,
         key: PartitionKey,
@@ -35,25 +37,27 @@ impl<R: Runtime> Core<R> {
         if is_ahead && self.may_be_replaced(key) { DeleteRecordsError::Moved } else { error }
     }
 
-    /// [`Shard::glance`](crate::shard::Shard::glance) for a consumer.
-    pub(in crate::node) fn glance(&self, place: Place) -> Result<Glance, FetchError> {
-        let glance = self.shard.glance(place);
-        let is_ahead = match &glance {
-            Ok(glance) => glance.diverging.is_some(),
-            Err(FetchError::OutOfRange(bounds)) => place.from >= bounds.log_start,
+    /// Peeks at a partition for a consumer. Divergence or an offset beyond the log end becomes a retriable error if
+    /// another broker may have those records.
+    pub(in crate::node) fn glance(&self, position: Place) -> Result<Glance, FetchError> {
+        let peek = self.shard.glance(position);
+        let is_ahead = match &peek {
+            Ok(peek) => peek.diverging.is_some(),
+            Err(FetchError::OutOfRange(bounds)) => position.from >= bounds.log_start,
             Err(_) => false,
         };
-        if is_ahead && self.may_lack_log_end(place.key) { Err(FetchError::Moved) } else { glance }
+        if is_ahead && self.may_lack_log_end(position.key) { Err(FetchError::Moved) } else { peek }
     }
 
-    /// Whether an offset beyond this log may be valid on another broker. A fetch that began on the leader can still be waiting
-    /// when this replica has become a follower and discarded its log.
+    /// Whether an offset beyond this log may be valid on another broker. A fetch that began on the leader can still be
+    /// waiting when this replica has become a follower and discarded its log.
     pub(in crate::node) fn may_lack_log_end(&self, key: PartitionKey) -> bool {
         let is_follower = self.shard.leader_epoch(key).is_some_and(|epoch| self.shard.follows(key, epoch));
         is_follower || self.may_be_replaced(key)
     }
 
-    /// [`Shard::epoch_end`](crate::shard::Shard::epoch_end) for a consumer.
+    /// Looks up the end offset of a leader epoch for a consumer. An unknown epoch is a retriable error
+    /// if this leader may be stale.
     pub(in crate::node) fn epoch_end(
         &self,
         key: PartitionKey,

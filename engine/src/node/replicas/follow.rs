@@ -1,4 +1,4 @@
-//! What becomes of copies that a leader's core sends: they are appended as they are.
+//! The follower side of replication: validates the leader's requests and appends their batches unchanged.
 
 use std::collections::hash_map::Entry;
 use std::rc::Rc;
@@ -14,93 +14,96 @@ use crate::replica::{Copied, Copies, Copy, Manner, Told, What};
 use crate::shard::{CopyError, CutError, Purpose, Ticket};
 
 impl<R: Runtime> Core<R> {
-    /// Copies came from a core of another broker: they are taken behind those that came before.
-    pub(in crate::node) fn receive_copies(self: &Rc<Self>, place: Place, copies: Copies) {
-        let known = self.replicas.inboxes.borrow().get(&place).cloned();
+    /// Queues a replication request from a leader's core. Each partition's entries are applied in arrival order.
+    pub(in crate::node) fn receive_copies(self: &Rc<Self>, peer: Place, request: Copies) {
+        let known = self.replicas.inboxes.borrow().get(&peer).cloned();
         let inbox = known.unwrap_or_else(|| {
             let inbox = Rc::new(Inbox::default());
-            self.replicas.inboxes.borrow_mut().insert(place, inbox.clone());
-            self.connect(place);
-            self.runtime.spawn(self.clone().take_copies(place, inbox.clone()));
-            self.runtime.spawn(self.clone().take_aside(place, inbox.clone()));
+            self.replicas.inboxes.borrow_mut().insert(peer, inbox.clone());
+            self.connect(peer);
+            self.runtime.spawn(self.clone().take_copies(peer, inbox.clone()));
+            self.runtime.spawn(self.clone().take_aside(peer, inbox.clone()));
             inbox
         });
-        inbox.waiting.borrow_mut().push_back(copies);
+        inbox.waiting.borrow_mut().push_back(request);
         inbox.changed.notify();
     }
 
-    async fn take_copies(self: Rc<Self>, place: Place, inbox: Rc<Inbox>) {
+    async fn take_copies(self: Rc<Self>, peer: Place, inbox: Rc<Inbox>) {
         loop {
             let changed = inbox.changed.wait();
             let next = inbox.waiting.borrow_mut().pop_front();
-            let Some(Copies { number, copies }) = next else {
+            let Some(Copies { number: request_id, copies: partitions }) = next else {
                 changed.await;
                 continue;
             };
-            let copied = Copied { number, told: Vec::with_capacity(copies.len()) };
-            let (mut answer, mut aside) = (Answer { copied, last: None, starts: Vec::new() }, Vec::new());
-            for copy in copies {
-                let is_closed = matches!(copy.manner, Manner::Closed(_)) || self.shard.is_copying(copy.key);
-                if is_closed || inbox.keys_aside.borrow().contains_key(&copy.key) {
-                    *inbox.keys_aside.borrow_mut().entry(copy.key).or_default() += 1;
-                    aside.push(copy);
+            let response = Copied { number: request_id, told: Vec::with_capacity(partitions.len()) };
+            let (mut pending, mut deferred) =
+                (Answer { copied: response, last: None, starts: Vec::new() }, Vec::new());
+            for request in partitions {
+                let is_closed =
+                    matches!(request.manner, Manner::Closed(_)) || self.shard.is_copying(request.key);
+                if is_closed || inbox.keys_aside.borrow().contains_key(&request.key) {
+                    *inbox.keys_aside.borrow_mut().entry(request.key).or_default() += 1;
+                    deferred.push(request);
                 } else {
-                    self.take_for(place, &mut answer, &copy).await;
+                    self.take_for(peer, &mut pending, &request).await;
                 }
             }
-            if aside.is_empty() {
-                // The next ones are taken meanwhile.
-                self.answer_copies(place, answer);
+            if deferred.is_empty() {
+                // The next request is applied while this response waits for its flush.
+                self.answer_copies(peer, pending);
             } else {
-                inbox.aside.borrow_mut().push_back((answer, aside));
+                inbox.aside.borrow_mut().push_back((pending, deferred));
                 inbox.put_aside.notify();
             }
         }
     }
 
-    async fn take_aside(self: Rc<Self>, place: Place, inbox: Rc<Inbox>) {
+    async fn take_aside(self: Rc<Self>, peer: Place, inbox: Rc<Inbox>) {
         loop {
             let changed = inbox.put_aside.wait();
             let next = inbox.aside.borrow_mut().pop_front();
-            let Some((mut answer, copies)) = next else {
+            let Some((mut pending, partitions)) = next else {
                 changed.await;
                 continue;
             };
-            for copy in copies {
-                self.take_for(place, &mut answer, &copy).await;
-                if let Entry::Occupied(mut left) = inbox.keys_aside.borrow_mut().entry(copy.key) {
+            for request in partitions {
+                self.take_for(peer, &mut pending, &request).await;
+                if let Entry::Occupied(mut left) = inbox.keys_aside.borrow_mut().entry(request.key) {
                     *left.get_mut() -= 1;
                     if *left.get() == 0 {
                         left.remove();
                     }
                 }
             }
-            self.answer_copies(place, answer);
+            self.answer_copies(peer, pending);
         }
     }
 
-    /// Takes one copy of a message.
-    async fn take_for(self: &Rc<Self>, place: Place, answer: &mut Answer, copy: &Copy) {
+    /// Applies one partition entry of a request and adds its result to the pending response.
+    async fn take_for(self: &Rc<Self>, peer: Place, pending: &mut Answer, request: &Copy) {
         let work = self.begin_work();
-        let (what, ticket) = self.take_copy(place, copy).await;
-        let Copy { key, turn, log_start, high_watermark, .. } = *copy;
-        answer.last = answer.last.max(ticket);
-        answer.copied.told.push(Told { key, turn, what });
-        // Both wait for the disk: what is not durable yet is neither shown nor deleted.
+        let (result, ticket) = self.take_copy(peer, request).await;
+        let Copy { key, turn: attempt, log_start, high_watermark, .. } = *request;
+        pending.last = pending.last.max(ticket);
+        pending.copied.told.push(Told { key, turn: attempt, what: result });
+        // The high watermark and log start offset cannot pass the durable end, so they are applied after the flush.
         let lags = self
             .shard
             .replica_ends(key)
             .is_some_and(|ends| ends.log_start < log_start || ends.high_watermark < high_watermark);
-        if lags && let What::Taken(_) = what {
-            answer.starts.push(Start { key, log_start, high_watermark });
+        if lags && let What::Taken(_) = result {
+            pending.starts.push(Start { key, log_start, high_watermark });
         }
         self.fair(work).await;
     }
 
-    /// Does what a leader asks. Gives what to tell it once the ticket is durable.
-    async fn take_copy(self: &Rc<Self>, place: Place, copy: &Copy) -> (What, Option<Ticket>) {
+    /// Validates one partition entry, truncates if required and appends its batches. Returns the result for the leader
+    /// and the ticket that must be durable before the result is sent.
+    async fn take_copy(self: &Rc<Self>, peer: Place, request: &Copy) -> (What, Option<Ticket>) {
         const REFUSED: (What, Option<Ticket>) = (What::Refused, None);
-        let Copy { key, epoch, from, .. } = *copy;
+        let Copy { key, epoch, from, .. } = *request;
         if self.node.is_diverged.load(Ordering::Relaxed) {
             return REFUSED;
         }
@@ -108,9 +111,9 @@ impl<R: Runtime> Core<R> {
             return REFUSED;
         }
         match self.shard.leader_epoch(key) {
-            // Whoever leads under an older epoch leads no more.
+            // The sender is a stale leader.
             Some(newest) if epoch < newest && !planted(Bug::FollowOlderLeader) => return REFUSED,
-            // Metadata says so too, soon.
+            // The request arrived before the metadata that announces the new leader.
             Some(newest) if epoch > newest => self.step_down(key, epoch),
             Some(_) if self.replicas.led.borrow().contains_key(&key) => return REFUSED,
             Some(_) => {}
@@ -119,64 +122,64 @@ impl<R: Runtime> Core<R> {
         if self.replicas.repairs.borrow().refuses_replication(key, epoch) {
             return REFUSED;
         }
-        let closed = match copy.manner {
+        let closed = match request.manner {
             Manner::Closed(until) if self.shard.may_copy_closed(key) => Some(until),
             _ => None,
         };
-        // A segment that is on its way in is not part of the log yet.
-        let goes_on = closed.is_some() && self.shard.copied_end(key, epoch) == Some(from);
-        // What is rare waits on the heap: else its 6 KiB are copied for each message.
-        if !goes_on
+        // A partly received segment is not part of the log yet, so the request continues that segment instead.
+        let continues_segment = closed.is_some() && self.shard.copied_end(key, epoch) == Some(from);
+        // Rare paths are boxed. Otherwise their 6 KiB of future state would be copied for every request.
+        if !continues_segment
             && self.shard.is_copying(key)
             && let Err(error) = Box::pin(self.shard.adopt_copied(key)).await
         {
-            tracing::warn!(partition = %key, %error, "what has come of a leader's segment was not adopted");
+            tracing::warn!(partition = %key, %error, "failed to add a partly replicated segment to the log; the leader will retry");
             return REFUSED;
         }
-        if self.awaits_leader_check(copy) {
+        if self.awaits_leader_check(request) {
             return REFUSED;
         }
-        if matches!(copy.manner, Manner::Cut | Manner::Anew) {
-            if !self.is_registered_leader(place, key) && !planted(Bug::FollowOlderLeader) {
+        if matches!(request.manner, Manner::Cut | Manner::Anew) {
+            if !self.is_registered_leader(peer, key) && !planted(Bug::FollowOlderLeader) {
                 return REFUSED;
             }
-            if let Some(offset) = self.committed_divergence(copy) {
+            if let Some(offset) = self.committed_divergence(request) {
                 return (What::Ahead(offset), None);
             }
             let Some(before) = self.shard.replica_ends(key) else { return REFUSED };
-            if let Err(error) = Box::pin(self.make_fit(copy)).await {
-                tracing::warn!(partition = %key, from = from.0, %error, "a log was not made to fit its leader's");
+            if let Err(error) = Box::pin(self.make_fit(request)).await {
+                tracing::warn!(partition = %key, from = from.0, %error, "failed to truncate the follower's log to match the leader; the leader will retry");
                 return REFUSED;
             }
             self.log_truncated_commits(key, before);
         }
-        // One that only asks hears no as well: else this broker would be in sync again until the next record.
+        // After a file failure, refuse probes too. Otherwise this replica would rejoin the ISR until the next append.
         let Some(ends) = self.shard.replica_ends(key).filter(|_| !self.shard.has_failed_file(key)) else {
             return REFUSED;
         };
-        // Of what is deleted there the leader knows no epoch.
+        // The leader does not know the epochs of records below its log start offset.
         let is_compared =
-            ends.log_start < ends.log_end && from > copy.log_start && !planted(Bug::CompareEndsAlone);
-        let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == copy.before);
-        if !(is_same || goes_on) || self.shard.is_fenced(key) {
+            ends.log_start < ends.log_end && from > request.log_start && !planted(Bug::CompareEndsAlone);
+        let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == request.before);
+        if !(is_same || continues_segment) || self.shard.is_fenced(key) {
             return (What::Parted(ends.last_epoch, ends.log_end), None);
         }
         let is_internal = self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
         let purpose = if is_internal { Purpose::Commit } else { Purpose::Produce };
-        if let Err(response) = self.prepare_append(copy, &ends).await {
+        if let Err(response) = self.prepare_append(request, &ends).await {
             return (response, None);
         }
-        let (mut rest, mut last, mut end) = (&copy.records[..], None, from);
+        let (mut rest, mut last, mut end) = (&request.records[..], None, from);
         while !rest.is_empty() {
             let bytes =
                 BatchHeader::peek(rest).and_then(BatchHeader::total_bytes).filter(|&n| n <= rest.len());
             let Some((batch, after)) =
                 bytes.map(|bytes| rest.split_at(bytes)).filter(|(b, _)| crc_matches(b))
             else {
-                tracing::error!(partition = %key, offset = end.0, "a leader's copy is damaged");
+                tracing::error!(partition = %key, offset = end.0, "received a corrupt batch from the leader; if this repeats, check the leader's disk and the network");
                 break;
             };
-            let taken = match closed {
+            let outcome = match closed {
                 Some(until) => Box::pin(self.shard.copy_closed((key, epoch, from), until, purpose, batch))
                     .await
                     .map(|end| (None, end)),
@@ -187,50 +190,51 @@ impl<R: Runtime> Core<R> {
                     }
                 }
             };
-            match taken {
-                Ok((ticket, behind)) => (last, end) = (last.max(ticket), behind),
+            match outcome {
+                Ok((ticket, batch_end)) => (last, end) = (last.max(ticket), batch_end),
                 Err(error) => {
-                    tracing::warn!(partition = %key, offset = end.0, %error, "a leader's copy was not taken");
+                    tracing::warn!(partition = %key, offset = end.0, %error, "failed to append a batch from the leader; the leader will retry");
                     break;
                 }
             }
             rest = after;
         }
-        self.shard.raise_high_watermark(key, copy.high_watermark);
-        self.replicas.note_behind(key, copy.high_watermark, end);
+        self.shard.raise_high_watermark(key, request.high_watermark);
+        self.replicas.note_behind(key, request.high_watermark, end);
         match last {
             _ if closed.is_some() && rest.is_empty() => (What::Taken(end), None),
-            None if !copy.records.is_empty() => REFUSED,
-            // Whoever only asks is told of all that came before.
+            None if !request.records.is_empty() => REFUSED,
+            // The response to a probe covers all earlier appends, so it must wait until they are durable.
             None if ends.durable < end => (What::Taken(end), Some(self.shard.last_ticket())),
             last => (What::Taken(end), last),
         }
     }
 
-    /// Whether the local metadata names the sending process as the leader. The epoch alone does not prove that: a quorum that was
-    /// rolled back reuses epochs, and its leaders may connect before this broker has noticed the divergence.
+    /// Whether the local metadata names the sending process as the leader. The epoch alone does not
+    /// prove that: a quorum that was rolled back reuses epochs, and its leaders may connect before this
+    /// broker has noticed the divergence.
     fn is_registered_leader(&self, sender: Place, key: PartitionKey) -> bool {
         let catalog = self.catalog();
         catalog.image().partition(key).is_some_and(|state| state.leader == Some(sender.0))
             && catalog.image().incarnation(sender.0) == self.peers.guest_incarnation(sender)
     }
 
-    /// Cuts the log here, or begins it anew, if the leader says so.
-    async fn make_fit(&self, copy: &Copy) -> Result<(), CutError> {
-        let Copy { key, epoch, before, .. } = *copy;
+    /// Truncates or resets the local log as the request's mode demands.
+    async fn make_fit(&self, request: &Copy) -> Result<(), CutError> {
+        let Copy { key, epoch, before: previous_epoch, .. } = *request;
         let Some(ends) = self.shard.replica_ends(key) else { return Ok(()) };
-        let to = match copy.manner {
-            Manner::Cut => self.shard.agreed_end(key, before, copy.from),
-            _ => copy.from,
+        let to = match request.manner {
+            Manner::Cut => self.shard.agreed_end(key, previous_epoch, request.from),
+            _ => request.from,
         };
-        match copy.manner {
+        match request.manner {
             Manner::Cut | Manner::Anew if to == ends.log_end && self.shard.is_fenced(key) => {
                 self.shard.cut(key, to, epoch).await
             }
             Manner::Cut if planted(Bug::NeverCut) => Ok(()),
-            // The leader of an unclean election ends before this log begins.
-            Manner::Cut | Manner::Anew if copy.from < ends.log_start && self.had_unclean_election(key) => {
-                self.shard.begin_at(key, copy.log_start.min(copy.from), epoch).await
+            // After an unclean election, the leader's log may end before the local log starts.
+            Manner::Cut | Manner::Anew if request.from < ends.log_start && self.had_unclean_election(key) => {
+                self.shard.begin_at(key, request.log_start.min(request.from), epoch).await
             }
             Manner::Cut if to < ends.log_end => self.shard.cut_near(key, to, epoch).await,
             Manner::Anew if ends.log_end > to => self.shard.cut(key, ends.log_start, epoch).await,

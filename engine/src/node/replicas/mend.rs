@@ -15,17 +15,17 @@ use crate::record::BatchHeader;
 use crate::replica::{Given, Lack};
 use crate::shard::RepairError;
 
-/// How often a core looks at what is damaged, and asks for it.
+/// How often a core requests its corrupt ranges from other replicas.
 const ASKED_EVERY: Duration = Duration::from_secs(2);
 
-/// Ranges that it asks for at a time.
+/// The maximum number of ranges requested in one round.
 const RANGES_AT_ONCE: usize = 16;
 
-/// Bytes of one answer, beyond which no further batch comes in.
+/// The size limit of a repair response. A single larger batch is still sent.
 const GIVEN_BYTES: usize = 256 * 1024;
 
 impl<R: Runtime> Core<R> {
-    /// Repairs this core's corrupt replicas from their peers. Runs until its job is stopped.
+    /// Repairs this core's corrupt replicas from their peers. Runs until its task is cancelled.
     pub(in crate::node) async fn mend_damage(self: Rc<Self>) {
         for round in 0_usize.. {
             self.runtime.sleep(ASKED_EVERY).await;
@@ -66,7 +66,8 @@ impl<R: Runtime> Core<R> {
             self.peers.send_to(peer, Word::Lack(Lack { key, first: range.first, end: range.end }).encode());
     }
 
-    /// Whether another replica may still have a corrupt range, so that readers should wait for it. A replica that is down counts.
+    /// Whether another replica may still have a corrupt range, so that readers should wait for it. A
+    /// replica that is down counts.
     pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &DamagedRange) -> bool {
         let (catalog, repairs) = (self.catalog(), self.replicas.repairs.borrow());
         let may_have =
@@ -75,43 +76,43 @@ impl<R: Runtime> Core<R> {
             && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
     }
 
-    /// Another broker lacks records: it is given the first of them, if they are sound here.
-    pub(in crate::node) async fn give(self: Rc<Self>, place: Place, lack: Lack) {
-        // A batch may be large, and many may be asked for at once.
-        let _turn = self.large_requests.enter().await;
-        let Ok(fetched) = self.shard.read_copy(lack.key, lack.first, GIVEN_BYTES).await else { return };
+    /// Sends a peer the leading batches of the range that it requested. Sends nothing if they cannot be read here.
+    pub(in crate::node) async fn give(self: Rc<Self>, peer: Place, request: Lack) {
+        // Limit memory use: batches may be large, and many requests may arrive at once.
+        let _permit = self.large_requests.enter().await;
+        let Ok(fetched) = self.shard.read_copy(request.key, request.first, GIVEN_BYTES).await else { return };
         let mut records = Vec::with_capacity(fetched.bytes);
         fetched.slices.iter().for_each(|slice| records.extend_from_slice(slice));
-        let mut wanted = 0;
-        while let Some(header) = BatchHeader::peek(&records[wanted..])
-            && header.base_offset() < lack.end
+        let mut length = 0;
+        while let Some(header) = BatchHeader::peek(&records[length..])
+            && header.base_offset() < request.end
             && let Some(bytes) = header.total_bytes()
         {
-            wanted = records.len().min(wanted + bytes);
+            length = records.len().min(length + bytes);
         }
-        records.truncate(wanted);
-        if wanted > 0 {
-            self.connect(place);
-            let given = Given { key: lack.key, records: Bytes::from(records) };
-            let _ = self.peers.send_to(place, Word::Given(given).encode());
+        records.truncate(length);
+        if length > 0 {
+            self.connect(peer);
+            let response = Given { key: request.key, records: Bytes::from(records) };
+            let _ = self.peers.send_to(peer, Word::Given(response).encode());
         }
     }
 
-    /// Another broker gives what is damaged here.
-    pub(in crate::node) async fn put_back(self: Rc<Self>, place: Place, given: Given) {
-        let key = given.key;
-        let repaired = self.shard.repair(key, &given.records).await;
+    /// Overwrites a corrupt range with the batches that a peer sent, and requests the next range.
+    pub(in crate::node) async fn put_back(self: Rc<Self>, peer: Place, response: Given) {
+        let key = response.key;
+        let repaired = self.shard.repair(key, &response.records).await;
         if matches!(repaired, Ok(_) | Err(RepairError::Busy)) {
             self.replicas.repairs.borrow_mut().record_progress(key);
         }
         match repaired {
             Ok(None) => {
-                tracing::info!(partition = %key, broker = place.0.0, "damaged records were put back from another broker");
+                tracing::info!(partition = %key, broker = peer.0.0, "repaired corrupt records from another replica");
                 if let Some(next) = self.shard.corrupt_ranges(key).first() {
-                    self.request_range(place, key, next);
+                    self.request_range(peer, key, next);
                 }
             }
-            Ok(Some(rest)) => self.request_range(place, key, &rest),
+            Ok(Some(rest)) => self.request_range(peer, key, &rest),
             // Unflushed blocks cannot be patched, and an idle core may not take a checkpoint for hours.
             Err(RepairError::Busy) => {
                 if let Err(error) = self.shard.flush_written().await {
@@ -120,7 +121,7 @@ impl<R: Runtime> Core<R> {
             }
             Err(error) => {
                 if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
-                    tracing::warn!(suppressed, partition = %key, broker = place.0.0, "damaged records were not put back: {error}");
+                    tracing::warn!(suppressed, partition = %key, broker = peer.0.0, "failed to repair corrupt records from another replica: {error}");
                 }
             }
         }

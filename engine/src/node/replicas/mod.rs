@@ -1,23 +1,25 @@
-//! Partitions that have replicas on other brokers: each core copies what it leads to the cores that follow, and takes what others lead.
+//! Partition replication. Each core pushes the partitions that it leads to the cores that host their followers, and
+//! appends the batches that it receives from other leaders.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `state` | what a core remembers of that |
-//! | `role` | what this broker is to each of its partitions, and who is in sync with what it leads |
-//! | `stream` | what leaves for one core of another broker |
-//! | `follow` | what becomes of copies that come |
-//! | `answer` | when their leader is told of that |
+//! | `state` | the replication state of one core |
+//! | `role` | leader and follower transitions, and ISR maintenance |
+//! | `stream` | the leader's requests to one core of another broker |
+//! | `follow` | how a follower applies replication requests |
+//! | `respond` | when a follower responds to the leader |
 //! | `data_loss` | what happens when a replica turns out to lack committed records |
-//! | `doubt` | what a leader does not deny while another may have taken its place |
-//! | `delete` | records are deleted on all in-sync replicas |
-//! | `mend` | what is damaged here is put back from others |
+//! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
+//! | `delete` | DeleteRecords across the ISR |
+//! | `repair` | repair of corrupt ranges from other replicas |
 //! | `quarantine` | when an only copy that may have lost records returns to service |
 //! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
-//! | `counts` | how many partitions lack a leader or in-sync replicas |
-//! | `survey` | keeps that up for the pages of the broker |
+//! | `counts` | the counts of under-replicated and offline partitions |
+//! | `status` | partition counts and quorum status for metrics and admin pages |
 //!
-//! A leader gives what is on its way to its own disk. So each record is flushed on all disks at the same time before an `acks=all` is
-//! answered. Followers may have what their leader loses; `shard/replicate` says why that harms nobody.
+//! A leader sends batches while it is still writing them, so all replicas flush concurrently before an `acks=all`
+//! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `shard/replicate`
+//! explains why that is safe.
 
 mod answer;
 pub(crate) mod counts;

@@ -14,7 +14,7 @@ impl<R: Runtime> Core<R> {
     /// Runs until every replica that recovery quarantined on this core is back in service or deleted.
     pub(in crate::node) async fn resolve_quarantine(self: Rc<Self>, session: BrokerSession) {
         let mut keys = self.shard.quarantined_followers();
-        // Until then, the metadata may show an election that preceded the loss.
+        // Until this broker has registered, the metadata may show an election that preceded the loss.
         self.until_registered(&session).await;
         keys.iter().for_each(|&key| self.log_if_offline(key));
         while !keys.is_empty() {

@@ -1,13 +1,15 @@
-//! Rebuilds a replica that is corrupt beyond repair in place, or stale: it may have missed tombstones or transaction markers.
+//! Rebuilds a replica that is corrupt beyond repair in place, or stale: it may have missed tombstones or
+//! transaction markers.
 //!
 //! 1. An in-sync peer reads its whole log from disk and reports that it is intact.
-//! 2. For a corrupt replica, one metadata change makes that peer the leader and removes the replica from the ISR. A stale replica
-//!    skips this step: it already lags behind that leader, and a new epoch would restart the rebuilds of other followers.
+//! 2. For a corrupt replica, one metadata change makes that peer the leader and removes the replica from the ISR.
+//!    A stale replica skips this step: it already lags behind that leader, and a new epoch would restart the rebuilds
+//!    of other followers.
 //! 3. The replica discards its log and catches up like a new replica.
 //!
-//! Without step 1, two replicas that are corrupt in different places could destroy the only copy of a record. The whole log is
-//! replaced because a mix of two compacted logs can hold a record without the tombstone or abort marker that cancels it. After a
-//! crash between the steps, the replica still has its log and starts again at step 1.
+//! Without step 1, two replicas that are corrupt in different places could destroy the only copy of a record. The whole
+//! log is replaced because a mix of two compacted logs can hold a record without the tombstone or abort marker that
+//! cancels it. After a crash between the steps, the replica still has its log and starts again at step 1.
 
 use std::rc::Rc;
 
@@ -34,14 +36,18 @@ enum RebuildCause {
 }
 
 impl<R: Runtime> Core<R> {
-    /// Prepares the log for the batches of a copy. The error is the response to the leader if they must not be appended.
-    pub(super) async fn prepare_append(self: &Rc<Self>, copy: &Copy, ends: &ReplicaEnds) -> Result<(), What> {
-        let Copy { key, epoch, .. } = *copy;
+    /// Prepares the log for a request's batches. The error is the response to the leader if they must not be appended.
+    pub(super) async fn prepare_append(
+        self: &Rc<Self>,
+        request: &Copy,
+        ends: &ReplicaEnds,
+    ) -> Result<(), What> {
+        let Copy { key, epoch, .. } = *request;
         let is_empty = ends.log_start == ends.log_end;
         if is_empty {
             self.shard.note_empty_follower(key, epoch);
         }
-        match Continuity::of(copy, || self.shard.is_copied_from(key, epoch)) {
+        match Continuity::of(request, || self.shard.is_copied_from(key, epoch)) {
             Continuity::Append => Ok(()),
             Continuity::RestartAt(base) => {
                 // Boxed because it is rare, and its state would be copied for every message.
@@ -53,32 +59,36 @@ impl<R: Runtime> Core<R> {
                 Ok(())
             }
             Continuity::Rebuild => {
-                if is_empty || self.ensure_leader_intact(copy) {
-                    self.start_rebuild(key, epoch, RebuildCause::Stale { leader_log_start: copy.log_start });
+                if is_empty || self.ensure_leader_intact(request) {
+                    self.start_rebuild(
+                        key,
+                        epoch,
+                        RebuildCause::Stale { leader_log_start: request.log_start },
+                    );
                 }
                 Err(What::Refused)
             }
         }
     }
 
-    /// Whether to refuse a copy without batches until the leader's log is verified: it would truncate committed records of a
-    /// compacted log, or a check is pending. Refusing such probes makes the leader back off instead of resending batches.
-    pub(super) fn awaits_leader_check(&self, copy: &Copy) -> bool {
-        let Copy { key, epoch, before, from, .. } = *copy;
-        if !copy.records.is_empty() {
+    /// Whether to refuse a probe until the leader's log is verified: it would truncate committed records of a compacted
+    /// log, or a check is pending. Refusing such probes makes the leader back off instead of resending batches.
+    pub(super) fn awaits_leader_check(&self, request: &Copy) -> bool {
+        let Copy { key, epoch, before: previous_epoch, from, .. } = *request;
+        if !request.records.is_empty() {
             return false;
         }
-        let truncates_committed = copy.manner == Manner::Cut
-            && copy.tombstones != Tombstones::Complete
-            && self.shard.agreed_end(key, before, from) < self.shard.committed_end(key)
-            && self.committed_divergence(copy).is_none();
+        let truncates_committed = request.manner == Manner::Cut
+            && request.tombstones != Tombstones::Complete
+            && self.shard.agreed_end(key, previous_epoch, from) < self.shard.committed_end(key)
+            && self.committed_divergence(request).is_none();
         let is_pending = self.replicas.repairs.borrow().awaits_leader(key, epoch);
-        (truncates_committed || is_pending) && !self.ensure_leader_intact(copy)
+        (truncates_committed || is_pending) && !self.ensure_leader_intact(request)
     }
 
     /// Whether the leader has read its whole log and found it intact. If not, asks it to.
-    fn ensure_leader_intact(&self, copy: &Copy) -> bool {
-        let Copy { key, epoch, log_start, .. } = *copy;
+    fn ensure_leader_intact(&self, request: &Copy) -> bool {
+        let Copy { key, epoch, log_start, .. } = *request;
         if self.replicas.repairs.borrow_mut().take_verification(key, epoch) {
             return true;
         }
@@ -99,8 +109,8 @@ impl<R: Runtime> Core<R> {
         false
     }
 
-    /// Asks the peers that could be the source of a rebuild to check their logs. A leader asks all of them, because it also needs
-    /// to know whether any replica has the range.
+    /// Asks the peers that could be the source of a rebuild to check their logs. A leader asks all of them, because it
+    /// also needs to know whether any replica has the range.
     pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[Place]) {
         let catalog = self.catalog();
         let Some(state) = catalog.image().partition(key) else {
@@ -170,7 +180,8 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// If the peer is intact, a corrupt replica is rebuilt now, and a stale one on the leader's next attempt to replicate.
+    /// If the peer is intact, a corrupt replica is rebuilt now, and a stale one on the leader's next
+    /// attempt to replicate.
     pub(in crate::node) fn handle_log_verified(
         self: &Rc<Self>,
         source: NodeId,
@@ -192,7 +203,8 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Runs steps 2 and 3 in a task, so that other partitions keep replicating. The leader of `epoch` supplies the new log.
+    /// Runs steps 2 and 3 in a task, so that other partitions keep replicating. The leader of `epoch`
+    /// supplies the new log.
     fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
         if !self.replicas.repairs.borrow_mut().begin_discard(key, epoch) {
             return;

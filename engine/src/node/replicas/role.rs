@@ -1,4 +1,4 @@
-//! What this broker is to each of its partitions, and which replicas are in sync with what it leads.
+//! Makes this broker the leader or a follower of each of its partitions, and maintains the ISR of those that it leads.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use crate::node::purgatory::produce::Lack;
 use crate::partition::Role;
 use crate::replica::Led;
 
-/// How often a leader looks at its followers.
+/// How often a leader checks the progress of its followers.
 const TEND_EVERY: Duration = Duration::from_millis(50);
 
-/// So many partitions are looked at before others have their turn.
+/// The number of partitions checked before yielding to other tasks.
 const TENDED_AT_ONCE: usize = 256;
 
 impl<R: Runtime> Core<R> {
-    /// A start: readers see nothing of a partition with other replicas before this broker leads it. What it has shown before it shows
-    /// again then, and the rest once it is known how far the others are.
+    /// At startup, makes every replicated partition a follower whose records are hidden from consumers. If this broker
+    /// becomes the leader, it restores the previous high watermark and advances it once the followers have responded.
     pub(in crate::node) fn begin_roles(self: &Rc<Self>) {
         let catalog = self.catalog();
         let has_peers = self.node.has_peers(catalog.image());
@@ -42,13 +42,13 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Whether the cluster knows that this life of the broker is there: before that it leads nothing.
+    /// Whether this incarnation of the broker is registered and unfenced. Until then it leads no replicated partition.
     fn is_registered(&self, image: &Image) -> bool {
         let session = image.session(self.node.id);
         session.is_some_and(|session| session.incarnation == self.node.incarnation && !session.is_fenced)
     }
 
-    /// Takes the role that the cluster gives this broker in one of its partitions.
+    /// Makes the local replica the leader or a follower, as the metadata specifies.
     pub(in crate::node) fn take_role(self: &Rc<Self>, image: &Image, entry: &TopicEntry, key: PartitionKey) {
         let state = &entry.topic.partitions[key.index as usize];
         let epoch = state.leader_epoch;
@@ -62,7 +62,8 @@ impl<R: Runtime> Core<R> {
         }
         if !self.node.leads(state) || !self.is_registered(image) {
             if state.unclean_epoch > self.shard.leader_epoch(key) && !planted(Bug::KeepShown) {
-                // What was shown here before may be gone, and does not keep this log from being cut.
+                // An unclean election may have lost committed records, so the old high watermark must
+                // not block truncation.
                 self.shard.hide(key);
             }
             self.shard.set_role(key, Role::Follows, epoch);
@@ -70,7 +71,7 @@ impl<R: Runtime> Core<R> {
         }
         self.shard.set_role(key, Role::Leads, epoch);
         if self.shard.leader_epoch(key) != Some(epoch) {
-            // A later leader was here before the metadata that names it.
+            // A newer leader has already contacted this replica, so the metadata is stale.
             return;
         }
         let Some(ends) = self.shard.replica_ends(key) else { return };
@@ -78,26 +79,26 @@ impl<R: Runtime> Core<R> {
         let others = state.replicas.iter().copied().filter(|&node| node != self.node.id);
         let followers = others.map(|node| (node, image.core_on(node, state)));
         {
-            let mut all = self.replicas.led.borrow_mut();
-            if all.get(&key).is_none_or(|led| led.epoch() != epoch) {
+            let mut leaders = self.replicas.led.borrow_mut();
+            if leaders.get(&key).is_none_or(|leader| leader.epoch() != epoch) {
                 if planted(Bug::ShowAllAsLeader) {
                     self.shard.raise_high_watermark(key, ends.durable);
                 }
                 let followers = followers.clone();
                 let known = (ends.durable, ends.high_watermark);
-                let mut led = Led::new((self.node.id, epoch), followers, known, ends.log_end, now);
+                let mut leader = Led::new((self.node.id, epoch), followers, known, ends.log_end, now);
                 if state.unclean_epoch == Some(epoch) {
-                    led.salvage();
+                    leader.salvage();
                 }
-                all.insert(key, led);
+                leaders.insert(key, leader);
             }
-            let led = all.get_mut(&key).expect("it was just there");
-            self.replicas.stir(key, led, || now);
-            led.assign(followers, now);
-            led.set_incarnations(|node| image.incarnation(node));
-            led.set_has_elr(state.holds_high_watermark());
-            let in_sync_min = usize::from(entry.settings.min_insync_replicas).min(state.replication_factor());
-            led.commit(&state.isr, in_sync_min, now);
+            let leader = leaders.get_mut(&key).expect("the leader state exists or was just inserted");
+            self.replicas.stir(key, leader, || now);
+            leader.assign(followers, now);
+            leader.set_incarnations(|node| image.incarnation(node));
+            leader.set_has_elr(state.holds_high_watermark());
+            let min_isr = usize::from(entry.settings.min_insync_replicas).min(state.replication_factor());
+            leader.commit(&state.isr, min_isr, now);
         }
         if self.replicas.has_too_few(key) {
             self.give_up_on(key, Lack::Replicas);
@@ -105,34 +106,34 @@ impl<R: Runtime> Core<R> {
         self.spread(key);
     }
 
-    /// This broker no longer leads the partition, or no longer holds it.
+    /// Drops the leader state and fails waiting produce requests when this broker stops leading or hosting a partition.
     pub(in crate::node) fn lose_role(&self, key: PartitionKey) {
         self.replicas.led.borrow_mut().remove(&key);
         self.give_up_on(key, Lack::Leader);
     }
 
-    /// The log of a partition that this core leads has grown, or something is known of its followers: they are sent what they need,
-    /// and readers see what all in-sync replicas have.
+    /// Schedules requests to the followers of a partition and advances its high watermark. Called on the leader
+    /// whenever the log grows or a follower's state changes.
     pub(in crate::node) fn spread(self: &Rc<Self>, key: PartitionKey) {
         let Some(ends) = self.shard.replica_ends(key) else { return };
-        let (wanting, risen) = {
-            let mut all = self.replicas.led.borrow_mut();
-            let Some(led) = all.get_mut(&key) else { return };
-            self.replicas.stir(key, led, || self.monotonic());
-            led.grow(ends.durable, ends.offered);
-            led.delete(ends.log_start);
-            let wanting = led.wanting().map(|place| (place, led.is_near(place.0)));
-            (wanting.collect::<smallvec::SmallVec<[_; 4]>>(), led.rise())
+        let (ready, advanced) = {
+            let mut leaders = self.replicas.led.borrow_mut();
+            let Some(leader) = leaders.get_mut(&key) else { return };
+            self.replicas.stir(key, leader, || self.monotonic());
+            leader.grow(ends.durable, ends.offered);
+            leader.delete(ends.log_start);
+            let ready = leader.wanting().map(|peer| (peer, leader.is_near(peer.0)));
+            (ready.collect::<smallvec::SmallVec<[_; 4]>>(), leader.rise())
         };
-        for (place, is_near) in wanting {
-            self.stream(place).add(key, is_near);
+        for (peer, is_awaited) in ready {
+            self.stream(peer).add(key, is_awaited);
         }
-        if let Some(high_watermark) = risen {
+        if let Some(high_watermark) = advanced {
             self.shard.raise_high_watermark(key, high_watermark);
         }
     }
 
-    /// Followers are sent what is on its way to the disk here. It ends only with its job.
+    /// Replicates batches as soon as the leader starts writing them to its own disk. Runs until its task is cancelled.
     pub(in crate::node) async fn copy_ahead(self: Rc<Self>) {
         loop {
             let offered = self.shard.offered_signal().wait();
@@ -143,7 +144,8 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Looks at all followers from time to time. It ends only with its job.
+    /// Periodically checks follower lag, proposes ISR changes and times out produce requests. Runs until
+    /// its task is cancelled.
     pub(in crate::node) async fn tend_followers(self: Rc<Self>) {
         loop {
             self.runtime.beat(TEND_EVERY).await;
@@ -151,29 +153,32 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             self.expire_produces();
-            let (now, mut wishes, mut short_logs) = (self.monotonic(), Vec::new(), Vec::new());
+            let (now, mut proposals, mut short_logs) = (self.monotonic(), Vec::new(), Vec::new());
             let keys = self.replicas.take_restless(now);
             for keys in keys.chunks(TENDED_AT_ONCE) {
                 let work = self.begin_work();
                 for &key in keys {
                     let Some(ends) = self.shard.replica_ends(key) else {
-                        // It was deleted, or is not here any more.
+                        // The partition was deleted or moved off this core.
                         self.replicas.led.borrow_mut().remove(&key);
                         continue;
                     };
-                    if let Some(led) = self.replicas.led.borrow_mut().get_mut(&key) {
-                        self.shard.set_replicated_end(key, led.epoch(), led.replicated_end());
-                        // First: nobody joins with what is deleted since the last look.
-                        led.delete(ends.log_start);
+                    if let Some(leader) = self.replicas.led.borrow_mut().get_mut(&key) {
+                        self.shard.set_replicated_end(key, leader.epoch(), leader.replicated_end());
+                        // Set before the tick, so that no follower joins the ISR with records that were
+                        // deleted since the last one.
+                        leader.delete(ends.log_start);
                         let lag_max = self.node.settings.liveness.replica_lag_max;
-                        let wish = led.tend(now, lag_max, |node| self.replicas.is_slow(node, now));
-                        if let Some(isr) = wish {
-                            let mut change = IsrChange::new(self.catalog().image(), key, led.epoch(), &isr);
-                            change.incomplete = led.incomplete();
-                            wishes.push(change);
+                        let proposal = leader.tend(now, lag_max, |node| self.replicas.is_slow(node, now));
+                        if let Some(isr) = proposal {
+                            let mut change =
+                                IsrChange::new(self.catalog().image(), key, leader.epoch(), &isr);
+                            change.incomplete = leader.incomplete();
+                            proposals.push(change);
                         }
-                        short_logs
-                            .extend(led.take_missing_records().map(|missing| (key, led.epoch(), missing)));
+                        short_logs.extend(
+                            leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)),
+                        );
                     }
                     self.spread(key);
                     self.replicas.let_rest(key);
@@ -183,32 +188,35 @@ impl<R: Runtime> Core<R> {
             if !short_logs.is_empty() {
                 self.runtime.spawn(self.clone().resolve_short_logs(short_logs));
             }
-            if !wishes.is_empty() {
+            if !proposals.is_empty() {
                 let core = self.clone();
-                self.runtime.spawn(async move { core.change_in_sync(wishes).await });
+                self.runtime.spawn(async move { core.change_in_sync(proposals).await });
             }
         }
     }
 
-    async fn change_in_sync(self: &Rc<Self>, wishes: Vec<IsrChange>) {
-        let (node, asked) = (self.node.id, wishes.clone());
-        // A replica that may be in sync counts until the quorum has said that it is not.
-        let changed = self
-            .change_surely(Cause::Followers, move |catalog| (isr_records(catalog.image(), node, &asked), ()));
+    async fn change_in_sync(self: &Rc<Self>, proposals: Vec<IsrChange>) {
+        let (node, requested) = (self.node.id, proposals.clone());
+        // A joining follower holds back the high watermark until the quorum confirms that it is not in the ISR.
+        let changed = self.change_surely(Cause::Followers, move |catalog| {
+            (isr_records(catalog.image(), node, &requested), ())
+        });
         let changed = changed.await;
         if let Err(error) = &changed {
-            tracing::warn!("the in-sync replicas of {} partitions stay as they are: {error}", wishes.len());
+            tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
         }
-        let (catalog, mut all) = (self.catalog(), self.replicas.led.borrow_mut());
-        for change in wishes {
-            let Some(led) = all.get_mut(&change.key).filter(|led| led.epoch() == change.leader_epoch) else {
+        let (catalog, mut leaders) = (self.catalog(), self.replicas.led.borrow_mut());
+        for change in proposals {
+            let Some(leader) =
+                leaders.get_mut(&change.key).filter(|leader| leader.epoch() == change.leader_epoch)
+            else {
                 continue;
             };
             // A request that was granted, or overtaken by another change, needs no backoff.
             if changed.is_ok() && !change.is_stale(catalog.image()) {
-                led.refused(self.monotonic());
+                leader.refused(self.monotonic());
             } else {
-                led.settled(changed.is_ok());
+                leader.settled(changed.is_ok());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What a core remembers of replicas on other brokers.
+//! The replication state of one core, as a leader and as a follower.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -12,106 +12,108 @@ use crate::base::{CoreId, Instant, NodeId, Offset, PartitionKey, Signal};
 use crate::replica::{Copied, Copies, Copy, Led, Lent, Packed, RepairTracker};
 use crate::shard::Ticket;
 
-/// How often a leader looks at followers that had all and had heard all: retention has moved a log's start meanwhile, or a
-/// broker's disk has become slow.
+/// How often quiesced partitions are checked too. Retention may have advanced a log start offset, or a broker's disk
+/// may have become slow, and neither event wakes a partition.
 const ALL_EVERY: Duration = Duration::from_secs(2);
 
-/// Bytes of copies that may be unanswered on one stream; half of them for followers that nobody waits for.
+/// The limit on unacknowledged request bytes in one stream. Catch-up traffic stops at half of it.
 pub(super) const UNDER_WAY_MAX: usize = 4 * 1024 * 1024;
 
-/// Closed segments that one stream carries at a time: the follower has files open for each. Partitions that lack less go on beside them.
+/// The number of closed segments that one stream transfers concurrently. The follower keeps files open for each.
+/// Partitions that need no closed segment are not limited by this.
 const CLOSED_AT_ONCE: usize = 8;
 
-/// One that was sent nothing for so long has lost its turn.
+/// A partition loses its segment transfer slot after sending nothing for this long.
 const TURN_ENDS_AFTER: Duration = Duration::from_secs(10);
 
 /// A core of another broker.
 pub(crate) type Place = (NodeId, CoreId);
 
-/// Of one core.
+/// The replication state of one core.
 #[derive(Default)]
 pub struct Replicas {
-    /// The partitions that this core leads, of those with followers.
+    /// The state of each partition that this core leads and that has followers.
     pub(super) led: RefCell<FxHashMap<PartitionKey, Led>>,
-    /// Those of them that are not at rest.
+    /// The partitions in `leaders` that are not quiesced.
     restless: RefCell<Vec<PartitionKey>>,
-    /// When the others are looked at too.
+    /// When the quiesced partitions are next checked.
     all_due: Cell<Instant>,
     pub(super) streams: RefCell<BTreeMap<Place, Rc<Stream>>>,
-    /// What messages to all followers hold of the log's memory.
+    /// The pool buffers held by replication requests to all followers.
     pub(super) lent: Lent,
     packed: Cell<Packed>,
     pub(super) inboxes: RefCell<BTreeMap<Place, Rc<Inbox>>>,
     pub(super) repairs: RefCell<RepairTracker>,
-    /// Answers that wait for a commit, by its ticket.
+    /// Responses that wait for a journal commit, sorted by ticket.
     pub(super) answers: RefCell<VecDeque<(Place, Answer)>>,
-    /// Up to where readers see those partitions that lack some of it here.
+    /// The leader's high watermark for each local follower whose log ends below it.
     behind: RefCell<FxHashMap<PartitionKey, Offset>>,
-    /// The start found damage in a journal: any partition here may lack records that it had.
+    /// Recovery found journal corruption, so any partition on this core may have lost records.
     pub(in crate::node) may_lack: Cell<bool>,
-    /// Brokers whose disk is slow, until then if they do not say so again.
+    /// Brokers that reported a slow disk, each with the time at which the report expires.
     slow: RefCell<BTreeMap<NodeId, Instant>>,
-    /// From the first time on that somebody asks.
+    /// Cached partition counts, or `None` until they are first requested.
     pub(super) counts: Cell<Option<PartitionCounts>>,
 }
 
 impl Replicas {
-    /// Something is about to happen to a partition that this core leads.
-    pub(super) fn stir(&self, key: PartitionKey, led: &mut Led, now: impl FnOnce() -> Instant) {
-        if led.stir(now) {
+    /// Resumes periodic checks of a partition if it was quiesced. Call this before changing its leader state.
+    pub(super) fn stir(&self, key: PartitionKey, leader: &mut Led, now: impl FnOnce() -> Instant) {
+        if leader.stir(now) {
             self.restless.borrow_mut().push(key);
         }
     }
 
-    /// As [`Replicas::stir`], where this core leads it.
+    /// Like [`ReplicationState::wake`], but looks up the leader state. Does nothing if this core is not the leader.
     pub(super) fn stir_one(&self, key: PartitionKey, now: Instant) {
-        if let Some(led) = self.led.borrow_mut().get_mut(&key) {
-            self.stir(key, led, || now);
+        if let Some(leader) = self.led.borrow_mut().get_mut(&key) {
+            self.stir(key, leader, || now);
         }
     }
 
-    /// The partitions whose followers are to be looked at now: at rest there may be ten thousand others.
+    /// Takes the partitions to check in this tick. Quiesced partitions, of which there may be ten thousand, are
+    /// included only once per [`FULL_SCAN_INTERVAL`].
     pub(super) fn take_restless(&self, now: Instant) -> Vec<PartitionKey> {
-        let restless = self.restless.take();
+        let active = self.restless.take();
         if now < self.all_due.get() {
-            return restless;
+            return active;
         }
         self.all_due.set(now.after(ALL_EVERY));
-        let stirred = |(key, led): (&PartitionKey, &mut Led)| {
-            led.stir(|| now);
+        let wake = |(key, leader): (&PartitionKey, &mut Led)| {
+            leader.stir(|| now);
             *key
         };
-        self.led.borrow_mut().iter_mut().map(stirred).collect()
+        self.led.borrow_mut().iter_mut().map(wake).collect()
     }
 
-    /// The followers of a partition were looked at. Unless nothing is left to do, they are again next time.
+    /// Quiesces a partition after its check, or queues it for the next tick if it still has pending work.
     pub(super) fn let_rest(&self, key: PartitionKey) {
-        if self.led.borrow_mut().get_mut(&key).is_some_and(|led| !led.rest()) {
+        if self.led.borrow_mut().get_mut(&key).is_some_and(|leader| !leader.rest()) {
             self.restless.borrow_mut().push(key);
         }
     }
 
-    /// Whether no in-sync replica has anything below `log_start` of a partition any more; `None` if this core does not lead it.
+    /// Whether the whole ISR has deleted the records below `log_start`, or `None` if this core is not the leader.
     pub(super) fn has_deleted(&self, key: PartitionKey, log_start: Offset) -> Option<bool> {
-        self.led.borrow().get(&key).map(|led| led.has_deleted(log_start))
+        self.led.borrow().get(&key).map(|leader| leader.has_deleted(log_start))
     }
 
-    /// The disk of a broker counts as slow until then.
+    /// Marks a broker's disk as slow until the given time.
     pub(crate) fn note_slow(&self, node: NodeId, until: Instant) {
         self.slow.borrow_mut().insert(node, until);
     }
 
-    /// Whether it is slow now.
+    /// Whether a broker's disk is currently marked as slow.
     pub(crate) fn is_slow(&self, node: NodeId, now: Instant) -> bool {
         self.slow.borrow().get(&node).is_some_and(|until| now < *until)
     }
 
-    /// Whether this core leads a partition of which too few replicas are in sync.
+    /// Whether this core leads the partition and its ISR is smaller than `min.insync.replicas`.
     pub(crate) fn has_too_few(&self, key: PartitionKey) -> bool {
         self.led.borrow().get(&key).is_some_and(Led::has_too_few)
     }
 
-    /// Bytes of batches that followers were sent since the start.
+    /// The batch bytes sent to followers since startup.
     #[must_use]
     pub fn packed(&self) -> Packed {
         self.packed.get()
@@ -121,51 +123,51 @@ impl Replicas {
         self.packed.update(|sum| Packed { lent: sum.lent + more.lent, copied: sum.copied + more.copied });
     }
 
-    /// Whether this core leads anything that has followers.
+    /// Whether this core leads any partition that has followers.
     #[must_use]
     pub fn leads(&self) -> bool {
         !self.led.borrow().is_empty()
     }
 
-    /// A leader tells up to where readers see a partition, of which this broker has what is below `end`.
-    pub(super) fn note_behind(&self, key: PartitionKey, shown: Offset, end: Offset) {
-        let mut behind = self.behind.borrow_mut();
-        if shown > end {
-            behind.insert(key, shown);
-        } else if !behind.is_empty() {
-            behind.remove(&key);
+    /// Records the leader's high watermark for a local follower whose log ends at `end`, for lag reporting.
+    pub(super) fn note_behind(&self, key: PartitionKey, high_watermark: Offset, end: Offset) {
+        let mut lagging = self.behind.borrow_mut();
+        if high_watermark > end {
+            lagging.insert(key, high_watermark);
+        } else if !lagging.is_empty() {
+            lagging.remove(&key);
         }
     }
 
-    /// How many offsets a replica lacks that ends at `end`, as its leader last told.
+    /// How far a local follower whose log ends at `end` lags behind the last high watermark received from its leader.
     pub(crate) fn lag(&self, key: PartitionKey, end: Offset) -> i64 {
-        self.behind.borrow().get(&key).map_or(0, |shown| (shown.0 - end.0).max(0))
+        self.behind.borrow().get(&key).map_or(0, |high_watermark| (high_watermark.0 - end.0).max(0))
     }
 }
 
-/// What leaves for one core of another broker.
+/// The leader's state for the replication requests to one core of another broker.
 #[derive(Default)]
 pub(super) struct Stream {
-    /// Partitions of which it may lack something, and that somebody waits for: it is in sync, or about to be.
+    /// Partitions with a pending request whose follower is in the ISR or joining it. Producers wait for these.
     pub(super) near: Line,
-    /// Those that it has to catch up with.
+    /// Partitions with a pending request whose follower is catching up outside the ISR.
     pub(super) far: Line,
     pub(super) changed: Signal,
-    /// Those of them that are being sent closed segments, and when they were last.
+    /// The partitions that are transferring closed segments, each with the time of its last request.
     closed: RefCell<BTreeMap<PartitionKey, Instant>>,
-    /// What its messages hold of the log's memory.
+    /// The pool buffers held by this stream's requests.
     pub(super) lent: Lent,
-    /// Copies that were not answered yet, by number, with their bytes.
+    /// The size in bytes of each unacknowledged request, by request ID.
     pub(super) under_way: RefCell<BTreeMap<u64, usize>>,
     pub(super) bytes: Cell<usize>,
     pub(super) last: Cell<u64>,
-    /// The connections over which they left, and their answers come.
+    /// The IDs of the outbound connection that carries the requests and the inbound one that carries the responses.
     pub(super) connections: Cell<(u64, u64)>,
-    /// When something was last heard of them, or nothing was under way.
+    /// The last time at which a response arrived or no request was in flight.
     pub(super) heard: Cell<Instant>,
 }
 
-/// Partitions in turns, each once.
+/// A FIFO queue of partitions without duplicates.
 #[derive(Default)]
 pub(super) struct Line {
     ready: RefCell<VecDeque<PartitionKey>>,
@@ -173,7 +175,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    /// Whether it was not there yet.
+    /// Queues a partition. Returns false if it was already queued.
     fn add(&self, key: PartitionKey) -> bool {
         let is_new = self.is_ready.borrow_mut().insert(key);
         if is_new {
@@ -194,57 +196,61 @@ impl Line {
 }
 
 impl Stream {
-    pub(super) fn add(&self, key: PartitionKey, is_near: bool) {
-        let line = if is_near { &self.near } else { &self.far };
-        if line.add(key) {
+    pub(super) fn add(&self, key: PartitionKey, is_awaited: bool) {
+        let queue = if is_awaited { &self.near } else { &self.far };
+        if queue.add(key) {
             self.changed.notify();
         }
     }
 
-    /// Whether a follower that nobody waits for lacks something, and may be sent more.
+    /// Whether catch-up traffic is pending and fits within its share of the in-flight limit.
     pub(super) fn may_catch_up(&self) -> bool {
         !self.far.is_empty() && self.bytes.get() < UNDER_WAY_MAX / 2
     }
 
-    /// Whether a partition may be sent something now, of a closed segment or not.
+    /// Whether a partition may send now. Sending from a closed segment takes or renews one of the limited transfer
+    /// slots; any other request releases the partition's slot.
     pub(super) fn has_turn(&self, key: PartitionKey, is_closed: bool, now: Instant) -> bool {
-        let mut turns = self.closed.borrow_mut();
-        turns.retain(|other, sent| *other != key && now.since(*sent) < TURN_ENDS_AFTER);
-        let may = turns.len() < CLOSED_AT_ONCE;
-        if is_closed && may {
-            turns.insert(key, now);
+        let mut transfers = self.closed.borrow_mut();
+        transfers.retain(|other, sent| *other != key && now.since(*sent) < TURN_ENDS_AFTER);
+        let has_slot = transfers.len() < CLOSED_AT_ONCE;
+        if is_closed && has_slot {
+            transfers.insert(key, now);
         }
-        may || !is_closed
+        has_slot || !is_closed
     }
 
-    /// Nothing that is under way will be answered.
+    /// Forgets all in-flight requests. Late responses to them are ignored.
     pub(super) fn lose(&self) {
         self.under_way.borrow_mut().clear();
         self.bytes.set(0);
     }
 }
 
-/// What came from one core of another broker and waits to be taken. What there is of it the other side bounds.
+/// Replication requests from one core of another broker that wait to be applied. The leader's in-flight
+/// limit bounds the queues.
 #[derive(Default)]
 pub(super) struct Inbox {
     pub(super) waiting: RefCell<VecDeque<Copies>>,
     pub(super) changed: Signal,
-    /// What is left of messages that have to do with closed segments. That waits for the disk, and holds up no other partition.
+    /// Request entries that involve closed segments. They wait for disk I/O, so a separate task applies them without
+    /// blocking other partitions.
     pub(super) aside: RefCell<VecDeque<(Answer, Vec<Copy>)>>,
-    /// How many copies of each partition are there, or being taken from there: its next ones stand behind them.
+    /// The number of deferred entries of each partition, including one being applied. Later entries of these partitions
+    /// are deferred too, which preserves their order.
     pub(super) keys_aside: RefCell<FxHashMap<PartitionKey, usize>>,
     pub(super) put_aside: Signal,
 }
 
-/// What is known so far of the answer to a message.
+/// A replication response that is still being assembled or waits for a journal commit.
 pub(super) struct Answer {
     pub(super) copied: Copied,
-    /// It leaves once this is durable.
+    /// The response is sent once this ticket is durable.
     pub(super) last: Option<Ticket>,
     pub(super) starts: Vec<Start>,
 }
 
-/// Where the leader's log begins, and what of it is shown.
+/// The leader's log start offset and high watermark, which the follower applies after its flush.
 pub(super) struct Start {
     pub(super) key: PartitionKey,
     pub(super) log_start: Offset,

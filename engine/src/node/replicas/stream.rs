@@ -1,4 +1,4 @@
-//! What leaves for one core of another broker: copies of all partitions that it follows, in turns.
+//! The leader side of replication. One stream to each peer core serves all partitions that it follows, round-robin.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,58 +14,58 @@ use crate::peer::{Message, PART_BYTES_MAX, Protocols, Unsent};
 use crate::replica::{COPY_BYTES_MAX, Copied, Copy, Led, Manner, Need, Packing, Tombstones, What};
 use crate::shard::FetchError;
 
-/// How often somebody who waits looks whether the connection is another one.
+/// How often a waiting stream checks whether its connection was replaced.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The same where nothing is under way: whoever has something to send wakes it.
+/// The poll interval while no request is in flight. New work wakes the stream immediately.
 const IDLE_LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long a message waits that was not taken.
+/// The delay before retrying after the connection did not accept a request.
 const AGAIN_AFTER: Duration = Duration::from_millis(5);
 
-/// Copies that were not answered for so long count as lost.
+/// In-flight requests count as lost when no response has arrived for this long.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// The log's memory.
+/// A buffer of the log's pool.
 type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 
-/// A copy whose batches lie there.
+/// A partition entry whose batches are still slices of pool buffers.
 type Unpacked<R> = Copy<SmallVec<[Slice<Chunk<R>>; 4]>>;
 
 impl<R: Runtime> Core<R> {
-    /// The stream to a core of another broker, which begins with the first use.
-    pub(super) fn stream(self: &Rc<Self>, place: Place) -> Rc<Stream> {
-        if let Some(stream) = self.replicas.streams.borrow().get(&place) {
+    /// Returns the stream to a peer core, and starts it on first use.
+    pub(super) fn stream(self: &Rc<Self>, peer: Place) -> Rc<Stream> {
+        if let Some(stream) = self.replicas.streams.borrow().get(&peer) {
             return stream.clone();
         }
         let stream = Rc::new(Stream::default());
-        // A follower may still tell what became of copies of an earlier life of this broker.
+        // Start at a random request ID, because a follower may still respond to this broker's previous incarnation.
         stream.last.set(self.runtime.random_id().as_u64_pair().1 >> 1);
-        self.replicas.streams.borrow_mut().insert(place, stream.clone());
-        self.connect(place);
-        self.runtime.spawn(self.clone().copy_to(place, stream.clone()));
+        self.replicas.streams.borrow_mut().insert(peer, stream.clone());
+        self.connect(peer);
+        self.runtime.spawn(self.clone().copy_to(peer, stream.clone()));
         stream
     }
 
-    async fn copy_to(self: Rc<Self>, place: Place, stream: Rc<Stream>) {
-        let mut has_served_near = false;
+    async fn copy_to(self: Rc<Self>, peer: Place, stream: Rc<Stream>) {
+        let mut has_served_in_sync = false;
         while !self.peers.has_ended() {
             let changed = stream.changed.wait();
-            let (now, connection) = (self.monotonic(), self.peers.connection(place));
-            let connections = (connection, self.peers.guest_connection(place));
+            let (now, connection) = (self.monotonic(), self.peers.connection(peer));
+            let connections = (connection, self.peers.guest_connection(peer));
             if stream.under_way.borrow().is_empty() {
                 stream.heard.set(now);
             }
-            let is_silent = now.since(stream.heard.get()) > ANSWERED_WITHIN;
-            if stream.connections.get() != connections || is_silent {
+            let is_timed_out = now.since(stream.heard.get()) > ANSWERED_WITHIN;
+            if stream.connections.get() != connections || is_timed_out {
                 stream.connections.set(connections);
                 stream.heard.set(now);
                 stream.lose();
-                self.ask_again(place, &stream);
+                self.ask_again(peer, &stream);
             }
             if connection == 0 {
-                // Where the metadata did not name that broker yet, nobody has dialled it.
-                self.connect(place);
+                // No connection was opened if the broker was missing from the metadata when the stream started.
+                self.connect(peer);
             }
             if connection == 0 || stream.bytes.get() >= UNDER_WAY_MAX {
                 self.within(LOOK_EVERY, changed).await;
@@ -73,42 +73,42 @@ impl<R: Runtime> Core<R> {
             }
             if stream.near.is_empty() && !stream.may_catch_up() {
                 let is_idle = stream.under_way.borrow().is_empty();
-                has_served_near = true;
+                has_served_in_sync = true;
                 self.within(if is_idle { IDLE_LOOK_EVERY } else { LOOK_EVERY }, changed).await;
                 continue;
             }
-            let number = stream.last.get() + 1;
-            // All that somebody waits for, and only then a message of what it has to catch up with. They share none: the follower
-            // answers a message as a whole.
-            let catches_up = stream.may_catch_up() && (has_served_near || stream.near.is_empty());
-            let line = if catches_up { &stream.far } else { &stream.near };
-            let copies = self.next_copies(place, &stream, line, number).await;
-            has_served_near = !catches_up && stream.near.is_empty();
-            if copies.is_empty() {
+            let request_id = stream.last.get() + 1;
+            // Drain the in-sync queue before each catch-up request. The queues never share a request: the follower
+            // responds to a request as a whole, so catch-up traffic would delay acknowledgements.
+            let catches_up = stream.may_catch_up() && (has_served_in_sync || stream.near.is_empty());
+            let queue = if catches_up { &stream.far } else { &stream.near };
+            let request = self.next_copies(peer, &stream, queue, request_id).await;
+            has_served_in_sync = !catches_up && stream.near.is_empty();
+            if request.is_empty() {
                 continue;
             }
-            stream.last.set(number);
-            self.replicas.count_packed(copies.packed());
-            let (bytes, word) = (copies.bytes(), copies.finish());
-            if self.send_copies(place, connection, word).await {
-                stream.under_way.borrow_mut().insert(number, bytes);
+            stream.last.set(request_id);
+            self.replicas.count_packed(request.packed());
+            let (bytes, message) = (request.bytes(), request.finish());
+            if self.send_copies(peer, connection, message).await {
+                stream.under_way.borrow_mut().insert(request_id, bytes);
                 stream.bytes.set(stream.bytes.get() + bytes);
             } else {
-                // It was not taken, and what is in it is not sent by itself again.
+                // The entries already count as sent. Simulate a reconnect, so that their followers are probed again.
                 stream.connections.set((0, 0));
                 self.runtime.sleep(AGAIN_AFTER).await;
             }
-            // What is in memory is read without waiting: whoever carries it away has his turn.
+            // Reads from memory never suspend, so yield to let the connection's task write the request.
             self.fair(self.begin_work()).await;
         }
     }
 
-    /// Sends a message over this connection, waiting for room. False if it has ended.
-    async fn send_copies(&self, place: Place, connection: u64, word: Message) -> bool {
+    /// Sends a request, waiting while the connection's queue is full. Returns false if the connection has closed.
+    async fn send_copies(&self, peer: Place, connection: u64, message: Message) -> bool {
         loop {
-            match self.peers.send_to(place, word.clone()) {
+            match self.peers.send_to(peer, message.clone()) {
                 Ok(()) => return true,
-                Err(Unsent::Full) if self.peers.connection(place) == connection => {
+                Err(Unsent::Full) if self.peers.connection(peer) == connection => {
                     self.runtime.sleep(AGAIN_AFTER).await;
                 }
                 Err(_) => return false,
@@ -116,77 +116,79 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Followers there are asked how far they are: what was under way is lost.
-    fn ask_again(&self, place: Place, stream: &Stream) {
+    /// Probes every follower on a peer core again after the in-flight requests were lost.
+    fn ask_again(&self, peer: Place, stream: &Stream) {
         let now = self.monotonic();
-        for (key, led) in self.replicas.led.borrow_mut().iter_mut() {
-            self.replicas.stir(*key, led, || now);
-            led.lost(place);
-            if led.wanting().any(|wanting| wanting == place) {
-                stream.add(*key, led.is_near(place.0));
+        for (key, leader) in self.replicas.led.borrow_mut().iter_mut() {
+            self.replicas.stir(*key, leader, || now);
+            leader.lost(peer);
+            if leader.wanting().any(|ready| ready == peer) {
+                stream.add(*key, leader.is_near(peer.0));
             }
         }
     }
 
-    /// The next message, for partitions of one line.
+    /// Builds the next request from the partitions in `queue`.
     ///
-    /// It ends before it is likely to outgrow one part of the connection: the other side would have to join the parts.
+    /// Stops before the request is likely to exceed [`PART_BYTES_MAX`], so that the receiver need not reassemble it.
     async fn next_copies(
         &self,
-        place: Place,
+        peer: Place,
         stream: &Stream,
-        line: &Line,
-        number: u64,
+        queue: &Line,
+        request_id: u64,
     ) -> Packing<Chunk<R>> {
         let lent = (&self.replicas.lent, &stream.lent);
-        let mut copies = Packing::new(Word::begin_copies(), number, lent, self.shard.pool_size());
-        let takes_closed =
-            std::ptr::eq(line, &stream.far) && self.peers.protocol_to(place) >= Protocols::CLOSED_SEGMENTS;
+        let mut request = Packing::new(Word::begin_copies(), request_id, lent, self.shard.pool_size());
+        let sends_closed =
+            std::ptr::eq(queue, &stream.far) && self.peers.protocol_to(peer) >= Protocols::CLOSED_SEGMENTS;
         let mut largest = 0;
-        while let Some(room) = PART_BYTES_MAX.checked_sub(copies.bytes() + COPY_BYTES_MAX)
-            && room >= largest
-            && let Some(key) = line.take()
+        while let Some(capacity) = PART_BYTES_MAX.checked_sub(request.bytes() + COPY_BYTES_MAX)
+            && capacity >= largest
+            && let Some(key) = queue.take()
         {
-            let wanted = |led: &Led| Some((led.epoch(), led.next(place.0)?, led.is_in_sync(place.0)));
-            let wanted = self.replicas.led.borrow().get(&key).and_then(wanted);
-            let Some((epoch, need, is_in_sync)) = wanted else { continue };
+            let planned =
+                |leader: &Led| Some((leader.epoch(), leader.next(peer.0)?, leader.is_in_sync(peer.0)));
+            let planned = self.replicas.led.borrow().get(&key).and_then(planned);
+            let Some((epoch, plan, is_in_sync)) = planned else { continue };
             let closed =
-                (takes_closed && need.batches).then(|| self.shard.closed_end(key, need.from)).flatten();
-            // Whoever tends followers adds it again.
-            if need.batches && !is_in_sync && self.is_throttled(place.0, key)
+                (sends_closed && plan.batches).then(|| self.shard.closed_end(key, plan.from)).flatten();
+            // The next ISR maintenance tick queues a skipped partition again.
+            if plan.batches && !is_in_sync && self.is_throttled(peer.0, key)
                 || !stream.has_turn(key, closed.is_some(), self.monotonic())
             {
                 continue;
             }
-            let need = Need { manner: closed.map_or(need.manner, Manner::Closed), ..need };
-            let Some(copy) = self.copy(place, (key, epoch), need, room).await else { continue };
-            let bytes = copies.push(&copy);
+            let plan = Need { manner: closed.map_or(plan.manner, Manner::Closed), ..plan };
+            let Some(entry) = self.copy(peer, (key, epoch), plan, capacity).await else { continue };
+            let bytes = request.push(&entry);
             largest = largest.max(bytes);
             if !is_in_sync {
-                self.note_given(place.0, key, bytes);
+                self.note_given(peer.0, key, bytes);
             }
-            if let Some(led) = self.replicas.led.borrow().get(&key).filter(|led| led.next(place.0).is_some())
+            if let Some(leader) =
+                self.replicas.led.borrow().get(&key).filter(|leader| leader.next(peer.0).is_some())
             {
-                stream.add(key, led.is_near(place.0));
+                stream.add(key, leader.is_near(peer.0));
             }
         }
-        copies
+        request
     }
 
-    /// With batches of `room` bytes at most, but one at least.
+    /// Builds one partition entry. If the plan calls for batches, reads up to `capacity` bytes but at least one batch.
     async fn copy(
         &self,
-        place: Place,
+        peer: Place,
         (key, epoch): (PartitionKey, LeaderEpoch),
-        need: Need,
-        room: usize,
+        plan: Need,
+        capacity: usize,
     ) -> Option<Unpacked<R>> {
-        let (mut next, mut records) = (need.from, SmallVec::new());
-        let mut manner = need.manner;
-        if need.batches {
-            let closed = match manner {
+        let (mut next, mut records) = (plan.from, SmallVec::new());
+        let mut mode = plan.manner;
+        if plan.batches {
+            let closed = match mode {
                 Manner::Closed(end) => {
-                    Some(Box::pin(self.shard.read_copy_of(key, need.from..end, room)).await)
+                    Some(Box::pin(self.shard.read_copy_of(key, plan.from..end, capacity)).await)
                 }
                 _ => None,
             };
@@ -194,45 +196,45 @@ impl<R: Runtime> Core<R> {
             let read = match closed.filter(|read| !read.as_ref().is_ok_and(|fetched| fetched.bytes == 0)) {
                 Some(read) => read,
                 None => {
-                    manner = Manner::Follow;
-                    self.shard.read_early(key, need.from, room).await
+                    mode = Manner::Follow;
+                    self.shard.read_early(key, plan.from, capacity).await
                 }
             };
             match read {
-                // Whoever says that there is more adds it again.
+                // The partition is queued again when its log grows.
                 Ok(fetched) if fetched.bytes == 0 => return None,
                 Ok(fetched) => (next, records) = (fetched.next, fetched.slices),
-                // Retention has passed it meanwhile: it learns where the log starts now.
+                // Retention has deleted the follower's next offset. A probe moves it to the new log start offset.
                 Err(FetchError::OutOfRange(_)) => {
-                    if let Some(led) = self.replicas.led.borrow_mut().get_mut(&key) {
-                        self.replicas.stir(key, led, || self.monotonic());
-                        led.lost(place);
+                    if let Some(leader) = self.replicas.led.borrow_mut().get_mut(&key) {
+                        self.replicas.stir(key, leader, || self.monotonic());
+                        leader.lost(peer);
                     }
                     return None;
                 }
                 Err(error) => {
                     if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
-                        tracing::error!(suppressed, partition = %key, %error, "a follower cannot be given what it lacks");
+                        tracing::error!(suppressed, partition = %key, %error, "failed to read batches for a follower; it cannot catch up until the leader's log is readable");
                     }
                     return None;
                 }
             }
         }
         let ends = self.shard.replica_ends(key)?;
-        let mut all = self.replicas.led.borrow_mut();
-        let led = all.get_mut(&key).filter(|led| led.epoch() == epoch)?;
-        led.sent(place.0, &need, next);
-        let mut tombstones = self.shard.tombstones_from(key, need.from);
-        if tombstones != Tombstones::Complete && self.peers.protocol_to(place) < Protocols::REPLICA_RECOVERY {
+        let mut leaders = self.replicas.led.borrow_mut();
+        let leader = leaders.get_mut(&key).filter(|leader| leader.epoch() == epoch)?;
+        leader.sent(peer.0, &plan, next);
+        let mut tombstones = self.shard.tombstones_from(key, plan.from);
+        if tombstones != Tombstones::Complete && self.peers.protocol_to(peer) < Protocols::REPLICA_RECOVERY {
             tombstones = Tombstones::Complete;
         }
         Some(Copy {
             key,
             epoch,
-            turn: need.turn,
-            manner,
-            from: need.from,
-            before: self.shard.epoch_before(key, need.from),
+            turn: plan.turn,
+            manner: mode,
+            from: plan.from,
+            before: self.shard.epoch_before(key, plan.from),
             high_watermark: ends.high_watermark,
             log_start: ends.log_start,
             tombstones,
@@ -240,28 +242,28 @@ impl<R: Runtime> Core<R> {
         })
     }
 
-    /// A follower's core has answered.
-    pub(in crate::node) fn take_answers(self: &Rc<Self>, place: Place, copied: Copied) {
-        let stream = self.replicas.streams.borrow().get(&place).cloned();
+    /// Applies a follower's response to the leader state of each partition in it.
+    pub(in crate::node) fn take_answers(self: &Rc<Self>, peer: Place, response: Copied) {
+        let stream = self.replicas.streams.borrow().get(&peer).cloned();
         let Some(stream) = stream else { return };
-        let Some(bytes) = stream.under_way.borrow_mut().remove(&copied.number) else { return };
+        let Some(bytes) = stream.under_way.borrow_mut().remove(&response.number) else { return };
         stream.bytes.set(stream.bytes.get() - bytes);
         let now = self.monotonic();
         stream.heard.set(now);
-        for told in copied.told {
-            let Some(ends) = self.shard.replica_ends(told.key) else { continue };
-            if let Some(led) = self.replicas.led.borrow_mut().get_mut(&told.key) {
-                self.replicas.stir(told.key, led, || now);
-                let common = |last, end| self.shard.common_end(told.key, last, end);
-                led.told(place.0, (told.turn, told.what), common, ends.log_start, now);
+        for entry in response.told {
+            let Some(ends) = self.shard.replica_ends(entry.key) else { continue };
+            if let Some(leader) = self.replicas.led.borrow_mut().get_mut(&entry.key) {
+                self.replicas.stir(entry.key, leader, || now);
+                let common = |last, end| self.shard.common_end(entry.key, last, end);
+                leader.told(peer.0, (entry.turn, entry.what), common, ends.log_start, now);
                 // A follower that fell back counts at once; progress can wait for the periodic check.
-                if !matches!(told.what, What::Taken(_)) {
-                    self.shard.set_replicated_end(told.key, led.epoch(), led.replicated_end());
+                if !matches!(entry.what, What::Taken(_)) {
+                    self.shard.set_replicated_end(entry.key, leader.epoch(), leader.replicated_end());
                 }
             }
-            self.spread(told.key);
+            self.spread(entry.key);
         }
-        // There is room again for what waits.
+        // The response freed in-flight capacity for queued partitions.
         if !stream.near.is_empty() || stream.may_catch_up() {
             stream.changed.notify();
         }

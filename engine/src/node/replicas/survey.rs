@@ -1,4 +1,4 @@
-//! What a core tells the pages of the broker of its partitions and its quorum.
+//! Partition counts and metadata quorum status for metrics and admin pages.
 
 use std::rc::Rc;
 
@@ -9,7 +9,8 @@ use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::core::Core;
 
 impl<R: Runtime> Core<R> {
-    /// The partitions of the cluster. The first call counts all of them; from then on each change counts the topics that it changes.
+    /// This core's partition counts. The first call scans all topics; after that, metadata changes update the counts
+    /// incrementally.
     #[must_use]
     pub fn partition_counts(&self) -> PartitionCounts {
         let counts = self.replicas.counts.get().unwrap_or_else(|| self.counts_of(self.catalog().topics()));
@@ -17,7 +18,7 @@ impl<R: Runtime> Core<R> {
         counts
     }
 
-    /// Keeps them up with a change of the metadata.
+    /// Updates the cached partition counts for the topics that differ between two catalogs.
     pub(in crate::node) fn count_partitions(&self, old: &Catalog, new: &Catalog) {
         let of = |one: &Catalog, other: &Catalog| self.counts_of(one.topics_unlike(Some(other)));
         let counts = self.replicas.counts.get();
@@ -37,13 +38,13 @@ impl<R: Runtime> Core<R> {
         counts
     }
 
-    /// Whether this broker leads the metadata quorum, as far as it knows. Core 0 knows; others say no.
+    /// Whether this broker believes that it is the active controller. Always false on cores other than core 0.
     #[must_use]
     pub fn leads_quorum(&self) -> bool {
         self.control.as_ref().is_some_and(|control| control.leader() == Some(self.node.id))
     }
 
-    /// Who leads the metadata quorum, and who votes in it, as far as this broker knows. Core 0 knows.
+    /// The active controller and the quorum's voters, as known to this broker. `None` on cores other than core 0.
     #[must_use]
     pub fn quorum_members(&self) -> Option<(Option<NodeId>, Vec<NodeId>)> {
         Some((self.control.as_ref()?.leader(), self.voting()))

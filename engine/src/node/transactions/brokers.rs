@@ -1,4 +1,4 @@
-//! A transaction may be coordinated on one broker and written to on others: what they ask each other. Core 0 speaks for all.
+//! RPCs between a transaction's coordinator and the partition leaders on other brokers. They all go through core 0.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,49 +12,50 @@ use crate::node::control::Answered;
 use crate::node::core::Core;
 use crate::shard::Marker;
 
-/// Who does not answer by then is gone, or does not know the question.
+/// A broker that has not responded after this long is down or does not support the request.
 pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
-/// How often it is looked whether the way there is still the same.
+/// How often a pending RPC checks whether its connection was replaced.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> Core<R> {
-    /// Asks the core 0 of another broker; `None` if it does not answer, or the question may be lost. On core 0.
-    async fn question(&self, to: NodeId, word: impl FnOnce(u64) -> Word) -> Option<Word> {
-        let (control, asked_over) = (self.control(), self.peers.connection((to, CoreId(0))));
-        let question = control.questions.get() + 1;
-        control.questions.set(question);
-        self.peers.send(to, word(question).encode()).ok()?;
-        let answered = Rc::new(Answered::default());
-        control.asked_about_transactions.borrow_mut().insert(question, answered.clone());
-        let give_up = self.monotonic().after(ANSWERED_WITHIN);
-        while self.monotonic() < give_up && self.peers.connection((to, CoreId(0))) == asked_over {
-            let came = answered.came.wait();
-            if answered.word.borrow().is_some() {
+    /// Sends a request to core 0 of another broker and waits for the response. Returns `None` if the request times out
+    /// or the connection is lost. Must run on core 0.
+    async fn question(&self, to: NodeId, build_request: impl FnOnce(u64) -> Word) -> Option<Word> {
+        let (control, connection) = (self.control(), self.peers.connection((to, CoreId(0))));
+        let request_id = control.questions.get() + 1;
+        control.questions.set(request_id);
+        self.peers.send(to, build_request(request_id).encode()).ok()?;
+        let pending = Rc::new(Answered::default());
+        control.asked_about_transactions.borrow_mut().insert(request_id, pending.clone());
+        let deadline = self.monotonic().after(ANSWERED_WITHIN);
+        while self.monotonic() < deadline && self.peers.connection((to, CoreId(0))) == connection {
+            let arrived = pending.came.wait();
+            if pending.word.borrow().is_some() {
                 break;
             }
-            self.within(LOOK_EVERY, came).await;
+            self.within(LOOK_EVERY, arrived).await;
         }
-        control.asked_about_transactions.borrow_mut().remove(&question);
-        answered.word.take()
+        control.asked_about_transactions.borrow_mut().remove(&request_id);
+        pending.word.take()
     }
 
-    /// Another broker has answered.
-    pub(in crate::node) fn take_answer(&self, question: u64, word: Word) {
-        if let Some(answered) = self.control().asked_about_transactions.borrow().get(&question) {
-            answered.word.replace(Some(word));
-            answered.came.notify();
+    /// Delivers another broker's response to the pending transaction RPC with this ID.
+    pub(in crate::node) fn take_answer(&self, request_id: u64, response: Word) {
+        if let Some(pending) = self.control().asked_about_transactions.borrow().get(&request_id) {
+            pending.word.replace(Some(response));
+            pending.came.notify();
         }
     }
 
-    /// Has another broker say whether partitions belong to a transaction that it coordinates.
-    pub(super) async fn confirm_elsewhere(self: &Rc<Self>, at: NodeId, confirm: Confirm) -> Confirmed {
-        let count = confirm.partitions.len();
-        let ask = move |core: Rc<Core<R>>| async move {
-            core.question(at, |question| Word::Confirm { question, confirm }).await
+    /// Asks the coordinator on another broker to verify that partitions are in a transaction, or to add them.
+    pub(super) async fn confirm_elsewhere(self: &Rc<Self>, at: NodeId, request: Confirm) -> Confirmed {
+        let count = request.partitions.len();
+        let rpc = move |core: Rc<Core<R>>| async move {
+            core.question(at, |request_id| Word::Confirm { question: request_id, confirm: request }).await
         };
-        match self.call(CoreId(0), ask).await {
-            Some(Word::Confirmed { confirmed, .. }) if confirmed.codes.len() == count => confirmed,
+        match self.call(CoreId(0), rpc).await {
+            Some(Word::Confirmed { confirmed: response, .. }) if response.codes.len() == count => response,
             _ => Confirmed::refused(ErrorCode::CoordinatorNotAvailable, count),
         }
     }
@@ -62,26 +63,26 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) async fn answer_confirm(
         self: Rc<Self>,
         from: NodeId,
-        question: u64,
-        confirm: Confirm,
+        request_id: u64,
+        request: Confirm,
     ) {
-        let confirmed = self.confirm_here(confirm).await;
-        // Whoever asks tries again where the way there is cut.
-        let _ = self.peers.send(from, Word::Confirmed { question, confirmed }.encode());
+        let response = self.confirm_here(request).await;
+        // If the response cannot be sent, the RPC fails with a retriable error on the requesting broker.
+        let _ = self.peers.send(from, Word::Confirmed { question: request_id, confirmed: response }.encode());
     }
 
-    /// Has another broker end a transaction in partitions that it leads.
+    /// Asks another broker to write transaction markers to partitions that it leads.
     pub(super) async fn mark_elsewhere(
         self: &Rc<Self>,
         at: NodeId,
         marker: Marker,
         keys: Vec<PartitionKey>,
     ) -> Marked {
-        let ask = move |core: Rc<Core<R>>| async move {
-            core.question(at, |question| Word::Mark { question, marker, keys }).await
+        let rpc = move |core: Rc<Core<R>>| async move {
+            core.question(at, |request_id| Word::Mark { question: request_id, marker, keys }).await
         };
-        match self.call(CoreId(0), ask).await {
-            Some(Word::Marked { marked, .. }) => marked,
+        match self.call(CoreId(0), rpc).await {
+            Some(Word::Marked { marked: results, .. }) => results,
             _ => Marked::new(),
         }
     }
@@ -89,11 +90,11 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) async fn answer_mark(
         self: Rc<Self>,
         from: NodeId,
-        question: u64,
+        request_id: u64,
         marker: Marker,
         keys: Vec<PartitionKey>,
     ) {
-        let marked = self.mark_here(marker, keys).await;
-        let _ = self.peers.send(from, Word::Marked { question, marked }.encode());
+        let results = self.mark_here(marker, keys).await;
+        let _ = self.peers.send(from, Word::Marked { question: request_id, marked: results }.encode());
     }
 }

@@ -1,5 +1,5 @@
-//! How a transaction ends in each partition that it wrote to: with a marker there, on whichever core or broker leads it. What was
-//! decided is tried until each of them is safe, or another coordinator has the transaction.
+//! Writes a transaction's commit or abort marker to each of its partitions, on whichever core or broker leads it.
+//! Writes are retried until every marker is committed or another coordinator takes over.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,15 +19,15 @@ use crate::node::requests::errors;
 use crate::shard::{AppendError, Marker};
 use crate::txn::{Coordinator, Ending};
 
-/// When partitions are tried again that could not take their marker. Their leader may be just being elected.
+/// The delay before failed marker writes are retried. A leader election may be in progress.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// For how long a marker waits for room. Whoever sent it sends it again: one that came behind that could end the next transaction of a
-/// producer that keeps its epoch.
+/// How long a marker waits for buffer space. It must give up before the coordinator times out and resends it: a late
+/// duplicate could end the next transaction of a producer that keeps its epoch.
 const ROOM_WITHIN: Duration = Duration::from_millis(ANSWERED_WITHIN.as_millis() as u64 / 2);
 
 impl<R: Runtime> Core<R> {
-    /// Ends a transaction everywhere, and tells its coordinator.
+    /// Writes the markers to all partitions of a transaction, then notifies its coordinator.
     pub(super) async fn end_everywhere(self: Rc<Self>, host: Rc<Host<Coordinator>>, ending: Ending) {
         let marker = Marker {
             producer_id: ending.producer.id,
@@ -36,16 +36,16 @@ impl<R: Runtime> Core<R> {
             committed: ending.committed,
             transaction_version: ending.version,
         };
-        let mut left = ending.partitions;
-        if planted(Bug::MarkAllButOne) && left.len() > 1 {
-            left.pop();
+        let mut remaining = ending.partitions;
+        if planted(Bug::MarkAllButOne) && remaining.len() > 1 {
+            remaining.pop();
         }
-        while !left.is_empty() {
-            left = self.mark(marker, left).await;
+        while !remaining.is_empty() {
+            remaining = self.mark(marker, remaining).await;
             if host.has_ended() || self.is_stopping() {
                 return;
             }
-            if !left.is_empty() {
+            if !remaining.is_empty() {
                 self.runtime.sleep(AGAIN).await;
             }
         }
@@ -54,18 +54,18 @@ impl<R: Runtime> Core<R> {
         });
     }
 
-    /// Has each partition marked once; those that are to be tried again come back.
+    /// Makes one attempt to write the marker to each partition. Returns the partitions to retry.
     async fn mark(self: &Rc<Self>, marker: Marker, partitions: Vec<(String, i32)>) -> Vec<(String, i32)> {
         let mut by_node: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
-        let (mut names, mut left) = (BTreeMap::new(), Vec::new());
+        let (mut names, mut remaining) = (BTreeMap::new(), Vec::new());
         {
             let catalog = self.catalog();
             for (topic, index) in partitions {
-                // What is deleted has nothing open.
+                // A deleted partition needs no marker.
                 let Some(entry) = catalog.topic(&topic) else { continue };
                 let Some(state) = entry.topic.partitions.get(index as usize) else { continue };
                 let Some(leader) = state.leader else {
-                    left.push((topic, index));
+                    remaining.push((topic, index));
                     continue;
                 };
                 let key = PartitionKey { topic: entry.topic.id, index };
@@ -73,38 +73,38 @@ impl<R: Runtime> Core<R> {
                 names.insert(key, topic);
             }
         }
-        // Beside each other: one that is gone holds up its own partitions alone.
-        let marked = join_all(by_node.into_iter().map(|(node, keys)| async move {
-            let marked = match node == self.node.id {
+        // Contact the leaders concurrently, so that an unreachable broker delays only its own partitions.
+        let results = join_all(by_node.into_iter().map(|(node, keys)| async move {
+            let results = match node == self.node.id {
                 true => self.mark_here(marker, keys.clone()).await,
                 false => self.mark_elsewhere(node, marker, keys.clone()).await,
             };
-            (keys, marked)
+            (keys, results)
         }));
-        for (keys, marked) in marked.await {
-            let marked: BTreeMap<PartitionKey, ErrorCode> = marked.into_iter().collect();
+        for (keys, results) in results.await {
+            let results: BTreeMap<PartitionKey, ErrorCode> = results.into_iter().collect();
             for key in keys {
-                // A later epoch of the producer there says that this end came before.
+                // A newer producer epoch in the partition means that this transaction has already ended there.
                 let is_done =
-                    matches!(marked.get(&key), Some(ErrorCode::None | ErrorCode::InvalidProducerEpoch));
+                    matches!(results.get(&key), Some(ErrorCode::None | ErrorCode::InvalidProducerEpoch));
                 if !is_done && let Some(topic) = names.remove(&key) {
-                    left.push((topic, key.index));
+                    remaining.push((topic, key.index));
                 }
             }
         }
-        left
+        remaining
     }
 
-    /// Marks partitions that this broker leads, and waits until the markers are safe.
+    /// Writes the marker to partitions that this broker leads, and waits until the markers are committed.
     pub(crate) async fn mark_here(self: &Rc<Self>, marker: Marker, keys: Vec<PartitionKey>) -> Marked {
-        let (mut by_core, mut marked): (BTreeMap<CoreId, Vec<PartitionKey>>, _) = Default::default();
+        let (mut by_core, mut results): (BTreeMap<CoreId, Vec<PartitionKey>>, _) = Default::default();
         {
             let catalog = self.catalog();
             for key in keys {
                 match catalog.image().partition(key) {
-                    None => marked_as(&mut marked, key, ErrorCode::UnknownTopicOrPartition),
+                    None => marked_as(&mut results, key, ErrorCode::UnknownTopicOrPartition),
                     Some(state) if !self.node.leads(state) => {
-                        marked_as(&mut marked, key, ErrorCode::NotLeaderOrFollower);
+                        marked_as(&mut results, key, ErrorCode::NotLeaderOrFollower);
                     }
                     Some(state) => by_core.entry(self.node.core_of(state)).or_default().push(key),
                 }
@@ -112,44 +112,44 @@ impl<R: Runtime> Core<R> {
         }
         for (at, keys) in by_core {
             let work = move |core: Rc<Core<R>>| async move { core.mark_own(marker, keys).await };
-            marked.extend(self.call(at, work).await);
+            results.extend(self.call(at, work).await);
         }
-        marked
+        results
     }
 
-    /// Marks partitions of this core.
+    /// Writes the marker to partitions on this core, and waits until the markers are committed.
     async fn mark_own(self: &Rc<Self>, marker: Marker, keys: Vec<PartitionKey>) -> Marked {
         let offsets = self.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
-        let (mut marked, mut appended) = (Marked::new(), Vec::new());
-        let give_up = self.monotonic().after(ROOM_WITHIN);
+        let (mut results, mut appended) = (Marked::new(), Vec::new());
+        let deadline = self.monotonic().after(ROOM_WITHIN);
         for key in keys {
             if Some(key.topic) == offsets {
-                // Its coordinator has to know when offsets count.
+                // The group coordinator must see the marker to apply or discard the transaction's offset commits.
                 let code = self.end_offsets(key.index, marker).await;
-                marked_as(&mut marked, key, code);
+                marked_as(&mut results, key, code);
                 continue;
             }
             let result = loop {
                 match self.shard.end_transaction(self.now(), key, marker) {
-                    Err(AppendError::NoRoom) if self.monotonic() < give_up => self.shard.room().await,
+                    Err(AppendError::NoRoom) if self.monotonic() < deadline => self.shard.room().await,
                     other => break other,
                 }
             };
             match result {
                 Ok(at) => appended.push((key, at)),
-                Err(error) => marked_as(&mut marked, key, errors::of_append(&error)),
+                Err(error) => marked_as(&mut results, key, errors::of_append(&error)),
             }
         }
         for (key, at) in appended {
-            let is_safe = self.shard.until_durable(at.ticket).await.is_ok()
+            let is_committed = self.shard.until_durable(at.ticket).await.is_ok()
                 && self.shard.until_committed(key, at.leader_epoch, at.end).await;
-            let code = if is_safe { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
-            marked_as(&mut marked, key, code);
+            let code = if is_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
+            marked_as(&mut results, key, code);
         }
-        marked
+        results
     }
 }
 
-fn marked_as(marked: &mut Marked, key: PartitionKey, code: ErrorCode) {
-    marked.push((key, code));
+fn marked_as(results: &mut Marked, key: PartitionKey, code: ErrorCode) {
+    results.push((key, code));
 }

@@ -1,4 +1,4 @@
-//! Transactions as a kind of coordinators.
+//! Adapts the transaction coordinator to the shared coordinator runtime.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::txn::{Answer, Ask, Coordinator, Effect, Ending, Replayed, Transaction
 
 impl Machine for Coordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
-    const WHAT: &'static str = "transaction";
-    type Ask = Ask;
-    type Answer = Answer;
+    const KIND: &'static str = "transaction";
+    type Request = Ask;
+    type Response = Answer;
     type Effect = Effect;
-    type Errand = Ending;
+    type Task = Ending;
 
     fn empty(catalog: &Catalog) -> Coordinator {
         Coordinator::new(catalog.broker().transactions.clone(), catalog.image().transaction_version())
@@ -42,16 +42,16 @@ impl Machine for Coordinator {
         Coordinator::loaded(self, now, out);
     }
 
-    fn follow(&mut self, catalog: &Catalog) {
+    fn update_metadata(&mut self, catalog: &Catalog) {
         let settings = catalog.broker().transactions.clone();
         Coordinator::follow(self, settings, catalog.image().transaction_version());
     }
 
-    fn ask(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) {
-        Coordinator::ask(self, now, token, ask, out);
+    fn handle_request(&mut self, now: Now, token: Token, request: Ask, out: &mut Vec<Effect>) {
+        Coordinator::ask(self, now, token, request, out);
     }
 
-    fn writes(_: &Ask) -> bool {
+    fn may_write(_: &Ask) -> bool {
         true
     }
 
@@ -73,7 +73,7 @@ impl Machine for Coordinator {
         Coordinator::tick(self, now, out);
     }
 
-    fn expires_every(catalog: &Catalog) -> Duration {
+    fn expiration_interval(catalog: &Catalog) -> Duration {
         catalog.broker().transactions.expiration_check_interval
     }
 
@@ -81,9 +81,9 @@ impl Machine for Coordinator {
         Coordinator::expire(self, now, out);
     }
 
-    fn sort(effect: Effect) -> Wish<Coordinator> {
+    fn into_action(effect: Effect) -> Wish<Coordinator> {
         match effect {
-            Effect::Answer(token, answer) => Wish::Answer(token, answer),
+            Effect::Answer(token, response) => Wish::Answer(token, response),
             Effect::Append(id, records) => Wish::Append(id, Write::Records(records)),
             Effect::End(ending) => Wish::Errand(ending),
         }
@@ -95,7 +95,7 @@ impl Hosted for Coordinator {
         &core.transactions
     }
 
-    fn carry_out<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<Host<Coordinator>>, ending: Ending) {
+    fn spawn_task<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<Host<Coordinator>>, ending: Ending) {
         core.runtime.spawn(core.clone().end_everywhere(host.clone(), ending));
     }
 }

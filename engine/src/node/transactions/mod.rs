@@ -1,12 +1,13 @@
-//! Transactions: their [coordinators](crate::node::coordinators) live where the partitions of `__transaction_state` are led.
+//! Transactions. Their [coordinators](crate::node::coordinators) run on the cores that lead the partitions of
+//! `__transaction_state`.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `machine` | what a coordinator of transactions does with its partition |
-//! | `run` | what is asked of it, on whichever core it is |
-//! | `ends` | how a transaction ends in each partition that it wrote to |
-//! | `produced` | which batches of a transaction are let in |
-//! | `brokers` | the same where another broker has the partition, or the coordinator |
+//! | `machine` | adapts the transaction coordinator to the coordinator runtime |
+//! | `run` | routes requests to the coordinator's core |
+//! | `markers` | writes commit and abort markers to a transaction's partitions |
+//! | `admission` | verifies transactional batches with the coordinator before they are appended |
+//! | `rpc` | marker writes and verification between brokers |
 
 pub(crate) mod brokers;
 pub(crate) mod ends;

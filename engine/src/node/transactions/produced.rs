@@ -1,5 +1,5 @@
-//! Which batches of a transaction are let in (KIP-890): those to partitions that their producer's coordinator knows to be part of it.
-//! Newer producers do not say that before; then the first batch to a partition does.
+//! Transaction verification (KIP-890): a transactional batch is appended only if the coordinator confirms that its
+//! partition is in the transaction. Newer producers skip AddPartitionsToTxn, and their first batch adds the partition.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -21,10 +21,10 @@ use crate::record::BatchHeader;
 use crate::shard::{AppendError, Appended};
 use crate::txn::{Ask, Coordinator, Producer, TransactionError, What};
 
-/// The first version of Produce whose batches make their partition part of the transaction.
+/// The first Produce version that implicitly adds partitions to the transaction.
 const VERSION_THAT_ADDS: i16 = 12;
 
-/// The first whose clients know TRANSACTION_ABORTABLE.
+/// The first Produce version whose clients understand TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 
 /// The coordinator's verdict on a batch: its verification, if it needs one, or the error for its producer.
@@ -35,8 +35,8 @@ type Admission = Result<Option<Verification>, ErrorCode>;
 pub(crate) struct Admissions(BTreeMap<(PartitionKey, i64, i16), Admission>);
 
 impl Admissions {
-    fn insert(&mut self, wanted: &Wanted, admission: Admission) {
-        self.0.insert(Self::key(wanted.key, &wanted.header), admission);
+    fn insert(&mut self, write: &Wanted, admission: Admission) {
+        self.0.insert(Self::key(write.key, &write.header), admission);
     }
 
     /// The verdict on a batch for this partition, if it is transactional.
@@ -58,7 +58,7 @@ struct Wanted {
 }
 
 impl<R: Runtime> Core<R> {
-    /// Appends a producer's batch. One of a transaction must have been let in.
+    /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
     ///
     /// # Errors
     /// As [`Shard::append`](crate::shard::Shard::append).
@@ -70,7 +70,7 @@ impl<R: Runtime> Core<R> {
         verification: Option<Verification>,
     ) -> Result<Appended, AppendError> {
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
-        // What was open when it was asked may have ended since.
+        // Check again, because a transaction that was open at admission may have ended since.
         let appended = match (header.and_then(|header| self.shard.verification(key, header)), verification) {
             (None, _) => self.shard.append(now, key, batch),
             (Some(_), Some(verification)) => self.shard.append_verified(now, key, batch, verification),
@@ -82,7 +82,8 @@ impl<R: Runtime> Core<R> {
         appended.map_err(|error| self.refusal(key, error))
     }
 
-    /// Has the coordinator of a request's transaction let in what is new to it.
+    /// Decides which transactional batches of a produce request may be appended. The coordinator is consulted for the
+    /// partitions in which the transaction is not open yet.
     pub(crate) async fn admit(
         self: &Rc<Self>,
         catalog: &Catalog,
@@ -97,8 +98,9 @@ impl<R: Runtime> Core<R> {
                 13.. => catalog.topic_by_id(TopicId(topic.topic_id)),
                 _ => catalog.topic(topic.name),
             };
-            let may = |entry: &&Rc<TopicEntry>| permit.topic(Operation::Write, &entry.topic.name).is_ok();
-            let Some(entry) = entry.filter(may) else { continue };
+            let is_authorized =
+                |entry: &&Rc<TopicEntry>| permit.topic(Operation::Write, &entry.topic.name).is_ok();
+            let Some(entry) = entry.filter(is_authorized) else { continue };
             for partition in &topic.partition_data {
                 let state = usize::try_from(partition.index).ok().and_then(|i| entry.topic.partitions.get(i));
                 let Some(state) = state.filter(|state| self.node.leads(state)) else { continue };
@@ -106,114 +108,118 @@ impl<R: Runtime> Core<R> {
                 let Some(header) = header.filter(|h| h.attributes().is_transactional()) else { continue };
                 let key = PartitionKey { topic: entry.topic.id, index: partition.index };
                 let topic = entry.topic.name.clone();
-                let wanted = Wanted { topic, key, header, verification: None };
-                by_core.entry(self.node.core_of(state)).or_default().push(wanted);
+                let write = Wanted { topic, key, header, verification: None };
+                by_core.entry(self.node.core_of(state)).or_default().push(write);
             }
         }
         let mut admissions = Admissions::default();
-        let mut asked: BTreeMap<(i64, i16), Vec<Wanted>> = BTreeMap::new();
-        for (at, wanted) in by_core {
-            for one in self.call(at, |core| async move { core.verifications(wanted) }).await {
-                if one.verification.is_none() {
-                    admissions.insert(&one, Ok(None));
+        let mut by_producer: BTreeMap<(i64, i16), Vec<Wanted>> = BTreeMap::new();
+        for (at, writes) in by_core {
+            for write in self.call(at, |core| async move { core.verifications(writes) }).await {
+                if write.verification.is_none() {
+                    admissions.insert(&write, Ok(None));
                 } else {
-                    let producer = (one.header.producer_id(), one.header.producer_epoch());
-                    asked.entry(producer).or_default().push(one);
+                    let producer = (write.header.producer_id(), write.header.producer_epoch());
+                    by_producer.entry(producer).or_default().push(write);
                 }
             }
         }
         let adds = version >= VERSION_THAT_ADDS;
-        for ((id, epoch), wanted) in asked {
+        for ((id, epoch), writes) in by_producer {
             let partitions: Vec<(String, i32)> =
-                wanted.iter().map(|one| (one.topic.clone(), one.key.index)).collect();
+                writes.iter().map(|write| (write.topic.clone(), write.key.index)).collect();
             let confirmed = if adds || catalog.broker().transactions.verifies_partitions {
                 let (transactional_id, producer) = (transactional_id.to_owned(), Producer { id, epoch });
                 self.confirm(Confirm { transactional_id, producer, adds, partitions }).await
             } else {
                 Confirmed { coordinator_epoch: i32::MAX, codes: vec![ErrorCode::None; partitions.len()] }
             };
-            for (one, code) in wanted.into_iter().zip(confirmed.codes) {
-                // The transaction before may have ended here since: newer clients do not wait for that.
+            for (write, code) in writes.into_iter().zip(confirmed.codes) {
+                // The previous transaction's marker may have arrived meanwhile, because newer clients do
+                // not wait for it.
                 let verification = match adds {
                     true => Some(Verification::ByEpoch),
-                    false => one.verification.map(|asked| asked.by(confirmed.coordinator_epoch)),
+                    false => write.verification.map(|pending| pending.by(confirmed.coordinator_epoch)),
                 };
-                let is_in = code == ErrorCode::None;
-                admissions.insert(&one, if is_in { Ok(verification) } else { Err(told(code, version)) });
+                let is_included = code == ErrorCode::None;
+                admissions
+                    .insert(&write, if is_included { Ok(verification) } else { Err(told(code, version)) });
             }
         }
         admissions
     }
 
-    fn verifications(&self, mut wanted: Vec<Wanted>) -> Vec<Wanted> {
-        for one in &mut wanted {
-            one.verification = self.shard.verification(one.key, &one.header);
+    fn verifications(&self, mut writes: Vec<Wanted>) -> Vec<Wanted> {
+        for write in &mut writes {
+            write.verification = self.shard.verification(write.key, &write.header);
         }
-        wanted
+        writes
     }
 
-    /// Whether partitions belong to a transaction, whoever coordinates it.
-    pub(crate) async fn confirm(self: &Rc<Self>, confirm: Confirm) -> Confirmed {
+    /// Asks a transaction's coordinator, on any broker, to verify that partitions are in the transaction
+    /// or to add them.
+    pub(crate) async fn confirm(self: &Rc<Self>, request: Confirm) -> Confirmed {
         let leader = {
             let catalog = self.catalog();
-            partition_of_transaction(&catalog, &confirm.transactional_id)
+            partition_of_transaction(&catalog, &request.transactional_id)
                 .ok()
                 .and_then(|(_, state)| state.leader)
         };
         match leader {
-            Some(other) if other != self.node.id => self.confirm_elsewhere(other, confirm).await,
-            _ => self.confirm_here(confirm).await,
+            Some(other) if other != self.node.id => self.confirm_elsewhere(other, request).await,
+            _ => self.confirm_here(request).await,
         }
     }
 
-    /// The same of one that this broker coordinates.
-    pub(crate) async fn confirm_here(self: &Rc<Self>, confirm: Confirm) -> Confirmed {
-        let count = confirm.partitions.len();
-        let confirmed = match confirm.adds {
-            true => self.add_all(confirm).await,
-            false => self.verify(confirm).await,
+    /// Verifies or adds the partitions of a transaction that this broker coordinates.
+    pub(crate) async fn confirm_here(self: &Rc<Self>, request: Confirm) -> Confirmed {
+        let count = request.partitions.len();
+        let confirmed = match request.adds {
+            true => self.add_all(request).await,
+            false => self.verify(request).await,
         };
-        confirmed.unwrap_or_else(|refusal| Confirmed::refused(transaction::of_refusal(&refusal), count))
+        confirmed.unwrap_or_else(|error| Confirmed::refused(transaction::of_refusal(&error), count))
     }
 
-    async fn add_all(self: &Rc<Self>, confirm: Confirm) -> Result<Confirmed, Refusal> {
-        let Confirm { transactional_id, producer, partitions, .. } = confirm;
+    async fn add_all(self: &Rc<Self>, request: Confirm) -> Result<Confirmed, Refusal> {
+        let Confirm { transactional_id, producer, partitions, .. } = request;
         let count = partitions.len();
-        let what = What::Add { producer, partitions, bumps: true };
-        self.transact(Ask { transactional_id, what }).await?;
+        let operation = What::Add { producer, partitions, bumps: true };
+        self.transact(Ask { transactional_id, what: operation }).await?;
         Ok(Confirmed { coordinator_epoch: i32::MAX, codes: vec![ErrorCode::None; count] })
     }
 
-    async fn verify(self: &Rc<Self>, confirm: Confirm) -> Result<Confirmed, Refusal> {
-        let Confirm { transactional_id: id, producer, partitions, .. } = confirm;
+    async fn verify(self: &Rc<Self>, request: Confirm) -> Result<Confirmed, Refusal> {
+        let Confirm { transactional_id: id, producer, partitions, .. } = request;
         let mut is_certain = false;
         loop {
             let (name, partitions) = (id.clone(), partitions.clone());
-            let look = move |coordinator: &Coordinator| coordinator.verify(&name, producer, &partitions);
-            let (epoch, verified) = self.look_at_transaction(&id, look).await?;
-            let is_in = verified.as_ref().is_ok_and(|verified| verified.iter().all(|is_in| *is_in));
-            if !is_in && !is_certain {
-                // Another coordinator may have taken over, and know better.
-                let ask = Ask { transactional_id: id.clone(), what: What::Attest };
-                match self.transact(ask).await {
-                    // Other errors say that it could not write down what it knows.
+            let inspect = move |coordinator: &Coordinator| coordinator.verify(&name, producer, &partitions);
+            let (epoch, verified) = self.look_at_transaction(&id, inspect).await?;
+            let is_included =
+                verified.as_ref().is_ok_and(|verified| verified.iter().all(|is_included| *is_included));
+            if !is_included && !is_certain {
+                // This coordinator may be stale. Before rejecting the batch, commit a write to prove that it is not.
+                let attest = Ask { transactional_id: id.clone(), what: What::Attest };
+                match self.transact(attest).await {
+                    // Any other error means that the coordinator could not commit that write.
                     Ok(_)
                     | Err(Refusal::Transaction(
                         TransactionError::InvalidProducerIdMapping | TransactionError::InvalidRequest,
                     )) => is_certain = true,
-                    Err(refusal) => return Err(refusal),
+                    Err(error) => return Err(error),
                 }
                 continue;
             }
             let outside = transaction::of_transaction(TransactionError::TransactionAbortable);
-            let code = |is_in: bool| if is_in { ErrorCode::None } else { outside };
+            let code = |is_included: bool| if is_included { ErrorCode::None } else { outside };
             let codes = verified?.into_iter().map(code).collect();
             return Ok(Confirmed { coordinator_epoch: epoch.0, codes });
         }
     }
 }
 
-/// What a producer is told whose batch is not let in. Older ones send again only for errors that they know.
+/// Maps a coordinator's error to the error in the produce response. Older producers retry only errors that they know.
 fn told(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
         ErrorCode::ConcurrentTransactions

@@ -1,4 +1,4 @@
-//! What is asked of the transactions that this broker coordinates.
+//! Routes requests to the transaction coordinators on this broker.
 
 use std::rc::Rc;
 
@@ -12,12 +12,12 @@ use crate::node::core::Core;
 use crate::node::requests::named;
 use crate::txn::{Ask, Coordinator, Producer, Transaction, TransactionError, What};
 
-/// Why a transaction is not as it was asked for.
+/// Why a request to a transaction coordinator failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// Its coordinator says so.
+    /// The coordinator rejected the request.
     Transaction(TransactionError),
-    /// Nobody can be asked now.
+    /// The coordinator cannot serve requests now.
     Unready(Unready),
     /// No producer id could be allocated.
     Control(ControlError),
@@ -30,12 +30,12 @@ impl From<TransactionError> for Refusal {
 }
 
 impl From<Unready> for Refusal {
-    fn from(unready: Unready) -> Refusal {
-        Refusal::Unready(unready)
+    fn from(error: Unready) -> Refusal {
+        Refusal::Unready(error)
     }
 }
 
-/// Which partition keeps a transactional id, and who leads that.
+/// The index and metadata of the `__transaction_state` partition that stores a transactional ID.
 pub(crate) fn partition_of_transaction<'a>(
     catalog: &'a Catalog,
     transactional_id: &str,
@@ -44,10 +44,10 @@ pub(crate) fn partition_of_transaction<'a>(
 }
 
 impl<R: Runtime> Core<R> {
-    /// Where a transactional id is coordinated: the partition, and the core that has it.
+    /// The partition index and core of a transactional ID's coordinator.
     ///
     /// # Errors
-    /// Another broker coordinates it, or nobody.
+    /// If this broker is not the coordinator.
     fn coordinator_of_transaction(&self, transactional_id: &str) -> Result<(i32, CoreId), Unready> {
         let catalog = self.catalog();
         let (partition, state) = partition_of_transaction(&catalog, transactional_id)?;
@@ -57,32 +57,33 @@ impl<R: Runtime> Core<R> {
         Ok((partition, self.node.core_of(state)))
     }
 
-    /// Asks the coordinator of a transactional id, on this broker.
+    /// Sends a request to a transactional ID's coordinator on this broker, allocating a producer ID if it needs one.
     ///
     /// # Errors
-    /// See [`Refusal`].
-    pub(crate) async fn transact(self: &Rc<Self>, mut ask: Ask) -> Result<Producer, Refusal> {
+    /// See [`TxnCoordinatorError`].
+    pub(crate) async fn transact(self: &Rc<Self>, mut request: Ask) -> Result<Producer, Refusal> {
         loop {
-            let (partition, at) = self.coordinator_of_transaction(&ask.transactional_id)?;
-            let asked = ask.clone();
+            let (partition, at) = self.coordinator_of_transaction(&request.transactional_id)?;
+            let attempt = request.clone();
             let work = move |core: Rc<Core<R>>| async move {
-                // Another broker may have heard of a topic before this one, and its end would find none there.
-                if matches!(&asked.what, What::Add { partitions, .. } if !core.knows(partitions)) {
+                // Another broker may learn of a new topic first. If its partition were added now, this broker would
+                // treat it as deleted and skip its marker.
+                if matches!(&attempt.what, What::Add { partitions, .. } if !core.knows(partitions)) {
                     return Err(Unready::Loading);
                 }
-                core.ask_coordinator::<Coordinator>(partition, asked).await
+                core.ask_coordinator::<Coordinator>(partition, attempt).await
             };
             match self.call(at, work).await? {
                 Err(TransactionError::NeedsProducerId) => {
                     let id = self.producer_id().await.map_err(Refusal::Control)?;
-                    match &mut ask.what {
+                    match &mut request.what {
                         What::Begin { fresh, .. } | What::End { fresh, .. } => *fresh = Some(id),
                         What::Add { .. } | What::Attest => {
                             return Err(TransactionError::UnknownServerError.into());
                         }
                     }
                 }
-                answer => return Ok(answer?),
+                response => return Ok(response?),
             }
         }
     }
@@ -92,37 +93,38 @@ impl<R: Runtime> Core<R> {
         partitions.iter().all(|(topic, index)| named::find(&catalog, topic, *index).is_ok())
     }
 
-    /// Looks at what its coordinator knows of a transactional id, on this broker, and under which epoch that coordinates.
+    /// Calls `inspect` with a transactional ID's coordinator on this broker. Returns the coordinator
+    /// epoch and the result.
     ///
     /// # Errors
-    /// See [`Unready`].
+    /// See [`CoordinatorNotReady`].
     pub(crate) async fn look_at_transaction<T: Send + 'static>(
         self: &Rc<Self>,
         transactional_id: &str,
-        look: impl FnOnce(&Coordinator) -> T + Send + 'static,
+        inspect: impl FnOnce(&Coordinator) -> T + Send + 'static,
     ) -> Result<(LeaderEpoch, T), Unready> {
         let (partition, at) = self.coordinator_of_transaction(transactional_id)?;
-        let look = move |core: Rc<Core<R>>| async move {
+        let inspect = move |core: Rc<Core<R>>| async move {
             let host = core.transactions.host(partition)?;
             let epoch = host.epoch;
             if core.shard.follows(host.key, epoch) {
                 return Err(Unready::Unavailable);
             }
-            Ok((epoch, core.transactions.look(partition, look)?))
+            Ok((epoch, core.transactions.look(partition, inspect)?))
         };
-        self.call(at, look).await
+        self.call(at, inspect).await
     }
 
-    /// Every transactional id of this core that is wanted, and whether some coordinator still loads.
+    /// Lists this core's transactions that match `filter`. The flag is true if a coordinator is still loading.
     pub(crate) fn transaction_list(
         &self,
-        wanted: impl Fn(&str, &Transaction) -> bool,
+        filter: impl Fn(&str, &Transaction) -> bool,
     ) -> (Vec<(String, Transaction)>, bool) {
         let mut list = Vec::new();
-        let all = self.transactions.look_at_all(|coordinator| {
-            let found = coordinator.list().filter(|(id, transaction)| wanted(id, transaction));
+        let all_loaded = self.transactions.look_at_all(|coordinator| {
+            let found = coordinator.list().filter(|(id, transaction)| filter(id, transaction));
             list.extend(found.map(|(id, transaction)| (id.to_owned(), transaction.clone())));
         });
-        (list, !all)
+        (list, !all_loaded)
     }
 }
