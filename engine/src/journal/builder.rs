@@ -1,4 +1,4 @@
-//! Fills one frame while the previous one is on its way to the disk.
+//! Builds the next journal frame while the previous one is being written.
 
 use std::ops::{Deref, DerefMut, Range};
 
@@ -15,75 +15,75 @@ use crate::base::{Bug, Offset, planted};
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES};
 
-/// The pool has no buffer for this append now: back-pressure, nothing was changed.
+/// The buffer pool is exhausted. The frame is unchanged, and the caller should apply backpressure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NoMemory;
 
-/// What the shard must know of one batch of a frame when the frame is durable.
+/// Describes one entry of a frame, so that the shard can update the partition once the frame is durable.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameEntry {
     /// The partition's slot in its shard.
     pub slot: u32,
-    /// First offset.
+    /// The batch's first offset.
     pub base_offset: Offset,
-    /// Last offset.
+    /// The batch's last offset.
     pub last_offset: Offset,
-    /// Largest timestamp, ms.
+    /// The batch's largest timestamp, in milliseconds.
     pub max_timestamp: i64,
-    /// Segment it belongs to.
+    /// The base offset of the batch's segment.
     pub segment: Offset,
-    /// Position there, in bytes.
+    /// The batch's byte position in the segment.
     pub position: u64,
-    /// Where the batch starts in the frame; of an extent, its head.
+    /// The batch's byte position in the frame. For an extent, the position of its head.
     pub start: u32,
-    /// The batch's length in bytes; 0 for an entry without one.
+    /// The batch's length in bytes, or 0 for an entry without a batch.
     pub bytes: u32,
-    /// Where its bytes are.
+    /// Where the batch's bytes are stored.
     pub stored: Stored,
 }
 
-/// Where the bytes of a batch are.
+/// Where a commit stores the bytes of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stored {
-    /// All of them in the frame.
+    /// The whole batch is in the frame.
     Frame,
-    /// The whole blocks in this one of [`SealedFrame::extents`], head and tail in the frame.
+    /// The full blocks are in [`SealedFrame::extents`] at this index. The head and tail are in the frame.
     Extent(u32),
 }
 
 /// An open frame over buffers of at most [`IO_BYTES_MAX`] each. A batch may span buffers.
 ///
-/// Calls: any number of `push_*`, then `seal`, which empties it for the next frame. Once its lists
-/// have grown to the load, none of them allocates.
+/// Call the `push_*` methods any number of times, then `seal`, which resets the builder for the next frame. Its lists
+/// stop allocating once they have grown to fit the load.
 pub struct FrameBuilder<B> {
     buffers: SmallVec<[B; 8]>,
-    /// Bytes of frame so far, header included; 0 while no buffer is held.
+    /// The frame's length so far, including the header. Zero while the frame is empty.
     bytes: usize,
-    /// Bytes the buffers hold in all.
+    /// The total size of `buffers` in bytes.
     capacity: usize,
     entries: Vec<FrameEntry>,
-    /// Entries on disk about many partitions.
+    /// The number of entries that list many partitions. They are written to disk but are not in `entries`.
     lists: u32,
     entries_crc: u32,
     needs_flush: bool,
     extents: Vec<Extent<B>>,
-    /// Bytes of batches that only extents hold.
+    /// The number of batch bytes that are stored only in extents.
     extent_bytes: usize,
-    /// Sizes of the last two frames: what both had, the next one probably has too.
+    /// The sizes of the last two frames. The smaller one predicts the size of the next.
     recent: [usize; 2],
 }
 
-/// A frame that will change no more.
+/// A finished frame, ready to be written.
 pub struct SealedFrame<B> {
-    /// Full buffers, then the last with the bytes of it to write (a multiple of a block).
+    /// Each buffer with the number of bytes to write, a multiple of the block size. All but the last are full.
     pub buffers: SmallVec<[(B, usize); 8]>,
-    /// What it holds, in order.
+    /// The frame's per-partition entries, in order.
     pub entries: Vec<FrameEntry>,
-    /// Bytes on disk.
+    /// The frame's size on disk, including padding.
     pub disk_bytes: usize,
-    /// Whether any entry must be flushed before it is acknowledged (false: only relaxed topics').
+    /// Whether any entry must be flushed before it is acknowledged. False if all belong to relaxed topics.
     pub needs_flush: bool,
-    /// What is written to segments with it: the frame is durable only when this is too.
+    /// Data written directly to segments. The frame is durable only once these extents are durable too.
     pub extents: Vec<Extent<B>>,
 }
 
@@ -94,7 +94,7 @@ impl<B: DerefMut<Target = [u8]>> Default for FrameBuilder<B> {
 }
 
 impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
-    /// An empty frame that holds no memory.
+    /// Creates an empty builder without allocating.
     #[must_use]
     pub fn new() -> Self {
         FrameBuilder {
@@ -117,13 +117,13 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.bytes == 0
     }
 
-    /// Whether it holds anything that is flushed before it is acknowledged.
+    /// Whether any entry must be flushed before it is acknowledged.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
         self.needs_flush
     }
 
-    /// Bytes so far, those of extents included.
+    /// Returns the number of bytes added so far, including extents.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes + self.extent_bytes
@@ -135,20 +135,20 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.bytes.next_multiple_of(BLOCK)
     }
 
-    /// Whether a batch of this length still fits a frame of at most `limit` bytes, extents included.
-    /// An empty frame takes any batch up to the format's own bound.
+    /// Whether adding a batch of this length keeps the frame, including extents, within `limit` bytes. An empty frame
+    /// ignores `limit` and accepts any batch that the format allows.
     #[must_use]
     pub fn fits(&self, batch_bytes: usize, limit: usize) -> bool {
-        let most = FRAME_BYTES_MAX - ENDS_BYTES_MAX;
-        let limit = if self.is_empty() { most } else { limit.min(most) };
+        let format_limit = FRAME_BYTES_MAX - ENDS_BYTES_MAX;
+        let limit = if self.is_empty() { format_limit } else { limit.min(format_limit) };
         self.bytes.max(FRAME_HEADER_BYTES) + self.extent_bytes + ENTRY_BYTES + batch_bytes <= limit
     }
 
-    /// Copies a batch in, stamping base offset and leader epoch on the way: the one copy between
-    /// the socket and the journal. `take` gives buffers from the pool.
+    /// Copies a batch into the frame and sets its base offset and leader epoch. This is the only copy between the
+    /// socket and the journal. `allocate` provides buffers from the pool.
     ///
     /// # Errors
-    /// [`NoMemory`] if `take` has none; the frame is unchanged.
+    /// [`NoMemory`] if `allocate` fails. The frame is unchanged.
     ///
     /// # Panics
     /// If the batch is shorter than its header or does not fit the frame.
@@ -158,10 +158,14 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         place: &BatchPlace,
         batch: &[u8],
         durable: bool,
-        take: impl FnMut(usize) -> Option<B>,
+        allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
-        assert!(self.fits(batch.len(), FRAME_BYTES_MAX), "a batch of {} bytes", batch.len());
-        self.reserve(ENTRY_BYTES + batch.len(), take)?;
+        assert!(
+            self.fits(batch.len(), FRAME_BYTES_MAX),
+            "batch of {} bytes overflows the frame",
+            batch.len()
+        );
+        self.reserve(ENTRY_BYTES + batch.len(), allocate)?;
         self.put_entry(&EntryHeader::batch(place, batch.len() as u32));
         let start = self.bytes as u32;
         let (head, header) = stamped(place, batch);
@@ -172,12 +176,14 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         Ok(())
     }
 
-    /// As [`FrameBuilder::push_batch`] for a batch whose whole blocks go to its segment: they are
-    /// copied into buffers of their own, its header and its ends into the frame. The frame is flushed. `share` is how
-    /// many bytes its partition is expected to have in this frame: batches that follow each other join one [`Extent`].
+    /// Adds a batch whose full blocks are written directly to its segment, and marks the frame as needing a flush.
+    ///
+    /// The full blocks are copied into separate buffers, and the header, head and tail into the frame. Consecutive
+    /// batches join one [`Extent`], whose buffers are sized by `share`: the number of bytes that the partition is
+    /// expected to have in this frame.
     ///
     /// # Errors
-    /// As `push_batch`.
+    /// As [`FrameBuilder::push_batch`].
     ///
     /// # Panics
     /// If the batch covers no whole block of its segment.
@@ -187,25 +193,29 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         place: &BatchPlace,
         batch: &[u8],
         share: usize,
-        mut take: impl FnMut(usize) -> Option<B>,
+        mut allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
-        assert!(self.fits(batch.len(), FRAME_BYTES_MAX), "a batch of {} bytes", batch.len());
+        assert!(
+            self.fits(batch.len(), FRAME_BYTES_MAX),
+            "batch of {} bytes overflows the frame",
+            batch.len()
+        );
         let shape = Shape::of(place.position, batch.len());
         assert!(
             shape.middle > 0,
-            "a batch of {} bytes at {} has no whole block",
+            "batch of {} bytes at position {} covers no full block",
             batch.len(),
             place.position
         );
         let joined = self.extents.iter().rposition(|extent| extent.leads_to(slot, place));
-        let (index, fresh) = (joined.unwrap_or(self.extents.len()), Extent::new(slot, place));
+        let (index, new_extent) = (joined.unwrap_or(self.extents.len()), Extent::new(slot, place));
         let tail_at = shape.head + shape.middle;
         let own = joined.map_or(shape.head, |_| 0)..tail_at;
-        let extent = self.extents.get(index).unwrap_or(&fresh);
-        let more = extent.tail.len() + own.len();
+        let extent = self.extents.get(index).unwrap_or(&new_extent);
+        let additional = extent.tail.len() + own.len();
         let expected = if share > batch.len() + BLOCK { share } else { 0 };
-        let buffers = extent.buffers_for(more, expected, &mut take).ok_or(NoMemory)?;
-        self.reserve(ENTRY_BYTES + shape.payload_bytes(), take)?;
+        let buffers = extent.buffers_for(additional, expected, &mut allocate).ok_or(NoMemory)?;
+        self.reserve(ENTRY_BYTES + shape.payload_bytes(), allocate)?;
 
         let (head, header) = stamped(place, batch);
         let stamped = [&head[..], &batch[HEADER_BYTES..]];
@@ -216,7 +226,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         let start = self.bytes as u32;
         ends().for_each(|part| self.put(part));
 
-        self.extents.extend(joined.is_none().then_some(fresh));
+        self.extents.extend(joined.is_none().then_some(new_extent));
         let extent = &mut self.extents[index];
         extent.buffers.extend(buffers);
         let tail_before = std::mem::replace(&mut extent.tail, self.bytes - shape.tail..self.bytes);
@@ -230,7 +240,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         Ok(())
     }
 
-    /// Adds the fact that a partition's log start rose to `place.base_offset`.
+    /// Adds an entry that advances a partition's log start offset to `place.base_offset`.
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
@@ -238,70 +248,78 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         &mut self,
         slot: u32,
         place: &BatchPlace,
-        take: impl FnMut(usize) -> Option<B>,
+        allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
-        self.reserve(ENTRY_BYTES, take)?;
+        self.reserve(ENTRY_BYTES, allocate)?;
         self.put_entry(&EntryHeader::log_start(place));
         self.note_without_batch(slot, place);
         Ok(())
     }
 
-    /// Adds all that is known of a partition, under the generation of `place`: entries before it are void. Its log
-    /// starts at `place.base_offset`.
+    /// Adds a snapshot of a partition's state, which supersedes the partition's earlier entries. `place` gives the new
+    /// ownership generation and, in `base_offset`, the log start offset.
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
     ///
     /// # Panics
-    /// If it does not fit the frame.
+    /// If the snapshot does not fit in the frame.
     pub fn push_state(
         &mut self,
         slot: u32,
         place: &BatchPlace,
         state: &[u8],
-        take: impl FnMut(usize) -> Option<B>,
+        allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
-        assert!(self.fits(state.len(), FRAME_BYTES_MAX), "a state of {} bytes", state.len());
-        self.reserve(ENTRY_BYTES + state.len(), take)?;
+        assert!(
+            self.fits(state.len(), FRAME_BYTES_MAX),
+            "state of {} bytes overflows the frame",
+            state.len()
+        );
+        self.reserve(ENTRY_BYTES + state.len(), allocate)?;
         self.put_entry(&EntryHeader::state(place, state.len() as u32, crc32c::crc32c(state)));
         self.put(state);
         self.note_without_batch(slot, place);
         Ok(())
     }
 
-    /// Adds where logs ended that this frame has nothing of, and the one before has.
+    /// Adds the log end offsets of the partitions that appear in the previous frame but not in this one.
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
     ///
     /// # Panics
-    /// If there are more than a frame has entries.
+    /// If the list exceeds the space that frames reserve for it.
     pub fn push_ends(
         &mut self,
         ends: &[LogEnd],
-        take: impl FnMut(usize) -> Option<B>,
+        allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         let payload = ends.as_bytes();
-        assert!(ENTRY_BYTES + payload.len() <= ENDS_BYTES_MAX, "{} logs end", ends.len());
-        self.push_list(EntryKind::Ends, payload, take)
+        assert!(ENTRY_BYTES + payload.len() <= ENDS_BYTES_MAX, "too many log end offsets: {}", ends.len());
+        self.push_list(EntryKind::Ends, payload, allocate)
     }
 
-    /// Adds up to where readers see partitions. The frame is flushed if one of them is `durable`.
+    /// Adds a list of high watermarks. Set `durable` if any belongs to a durable topic, so that the frame is flushed.
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
     ///
     /// # Panics
-    /// If it does not fit the frame.
+    /// If the list does not fit in the frame.
     pub fn push_shown(
         &mut self,
-        shown: &[ShownTo],
+        watermarks: &[ShownTo],
         durable: bool,
-        take: impl FnMut(usize) -> Option<B>,
+        allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
-        let payload = shown.as_bytes();
-        assert!(self.fits(payload.len(), FRAME_BYTES_MAX), "{} partitions", shown.len());
-        self.push_list(EntryKind::Shown, payload, take)?;
+        let payload = watermarks.as_bytes();
+        assert!(
+            self.fits(payload.len(), FRAME_BYTES_MAX),
+            "{} high watermarks overflow the frame",
+            watermarks.len()
+        );
+        self.push_list(EntryKind::Shown, payload, allocate)?;
         self.needs_flush |= durable;
         Ok(())
     }
@@ -310,16 +328,16 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         &mut self,
         kind: EntryKind,
         payload: &[u8],
-        take: impl FnMut(usize) -> Option<B>,
+        allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
-        self.reserve(ENTRY_BYTES + payload.len(), take)?;
+        self.reserve(ENTRY_BYTES + payload.len(), allocate)?;
         self.put_entry(&EntryHeader::list(kind, payload.len() as u32, crc32c::crc32c(payload)));
         self.put(payload);
         self.lists += 1;
         Ok(())
     }
 
-    /// An entry that says where a log starts, and brings no batch.
+    /// Tracks an entry that carries a log start offset but no batch.
     fn note_without_batch(&mut self, slot: u32, place: &BatchPlace) {
         self.needs_flush = true;
         self.entries.push(FrameEntry {
@@ -335,8 +353,8 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         });
     }
 
-    /// Closes the frame under its number and starts an empty one. `spare` becomes the next frame's
-    /// list of entries, so that lists are reused.
+    /// Finishes the frame with the given sequence number and resets the builder. The allocation of `spare` is reused
+    /// for the next frame's entry list.
     ///
     /// # Panics
     /// If nothing was pushed.
@@ -347,7 +365,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         flush_mark: u64,
         spare: Vec<FrameEntry>,
     ) -> SealedFrame<B> {
-        assert!(!self.is_empty(), "an empty frame is never written");
+        assert!(!self.is_empty(), "cannot seal an empty frame");
         assert!(flush_mark < sequence);
         let payload = (self.bytes - FRAME_HEADER_BYTES) as u32;
         let entries = self.entries.len() as u32 + std::mem::take(&mut self.lists);
@@ -359,17 +377,17 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         let mut written = self.bytes;
         let mut buffers = SmallVec::new();
         for mut buffer in self.buffers.drain(..) {
-            let take = buffer.len().min(left);
-            if take == 0 {
+            let length = buffer.len().min(left);
+            if length == 0 {
                 break;
             }
-            let used = written.min(take);
-            buffer[used..take].fill(0);
-            left -= take;
+            let used = written.min(length);
+            buffer[used..length].fill(0);
+            left -= length;
             written -= used;
-            buffers.push((buffer, take));
+            buffers.push((buffer, length));
         }
-        assert!(left == 0 && written == 0, "buffers hold the frame");
+        assert!(left == 0 && written == 0, "frame is larger than its buffers");
 
         let entries = std::mem::replace(&mut self.entries, spare);
         self.entries.clear();
@@ -383,21 +401,26 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         SealedFrame { buffers, entries, disk_bytes, needs_flush, extents }
     }
 
-    /// Takes memory for `more` bytes: the first buffer as large as both frames before were, each
-    /// further one at least twice the last. A lone small append pins one block, a busy frame is few
-    /// buffers and few writes.
-    fn reserve(&mut self, more: usize, mut take: impl FnMut(usize) -> Option<B>) -> Result<(), NoMemory> {
+    /// Reserves space for `additional` bytes.
+    ///
+    /// The first buffer is sized from the last two frames, and each further one at least doubles. An isolated small
+    /// append thus pins only one block, while a large frame needs few buffers and few writes.
+    fn reserve(
+        &mut self,
+        additional: usize,
+        mut allocate: impl FnMut(usize) -> Option<B>,
+    ) -> Result<(), NoMemory> {
         let start = self.bytes.max(FRAME_HEADER_BYTES);
         // The tail of the last block is padded, so capacity in whole blocks is enough.
-        let need = start + more;
+        let need = start + additional;
         while self.capacity < need {
             let missing = (need - self.capacity).next_power_of_two();
-            let usual = self.recent[0].min(self.recent[1]).next_power_of_two();
-            let grow = self.buffers.last().map_or(usual, |last| last.len() * 2);
-            let least = missing.clamp(BLOCK, IO_BYTES_MAX);
+            let predicted = self.recent[0].min(self.recent[1]).next_power_of_two();
+            let grow = self.buffers.last().map_or(predicted, |last| last.len() * 2);
+            let minimum = missing.clamp(BLOCK, IO_BYTES_MAX);
             let wanted = missing.max(grow).clamp(BLOCK, IO_BYTES_MAX);
-            let buffer = take(wanted).or_else(|| take(least)).ok_or(NoMemory)?;
-            assert!(buffer.len().is_multiple_of(BLOCK), "pool buffers are whole blocks");
+            let buffer = allocate(wanted).or_else(|| allocate(minimum)).ok_or(NoMemory)?;
+            assert!(buffer.len().is_multiple_of(BLOCK), "pool buffer is not block-aligned");
             self.capacity += buffer.len();
             self.buffers.push(buffer);
         }
@@ -426,7 +449,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             }
             at = 0;
         }
-        assert!(bytes.is_empty(), "reserve made room");
+        assert!(bytes.is_empty(), "write exceeds the reserved capacity");
     }
 }
 
@@ -453,21 +476,21 @@ impl FrameEntry {
     }
 }
 
-/// The batch's header with its place stamped into it, as bytes and as what they say.
+/// Returns the batch's header with the assigned base offset and leader epoch, both as bytes and parsed.
 fn stamped(place: &BatchPlace, batch: &[u8]) -> ([u8; HEADER_BYTES], BatchHeader) {
     let mut head = [0u8; HEADER_BYTES];
     head.copy_from_slice(&batch[..HEADER_BYTES]);
-    let header = BatchHeader::peek_mut(&mut head).expect("61 bytes are a header");
+    let header = BatchHeader::peek_mut(&mut head).expect("the buffer has the size of a batch header");
     header.stamp(place.base_offset, place.leader_epoch);
     let header = *header;
     (head, header)
 }
 
-/// A range of the bytes that lie in `parts`, one behind the other.
+/// Iterates over the slices that make up `range` of the concatenated `parts`.
 fn within<P: Deref<Target = [u8]>>(parts: &[P], mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
     parts.iter().map(move |part| {
-        let here = range.start.min(part.len())..range.end.min(part.len());
-        range = range.start - here.start..range.end - here.end;
-        &part[here]
+        let overlap = range.start.min(part.len())..range.end.min(part.len());
+        range = range.start - overlap.start..range.end - overlap.end;
+        &part[overlap]
     })
 }

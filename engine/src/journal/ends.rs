@@ -1,34 +1,36 @@
-//! Where logs ended before a frame: a frame behind a damaged one tells what that one had.
+//! Log end entries, which let recovery find the partitions that lost records in a corrupt frame.
 //!
-//! Each frame names the partitions that the frame before it has something of, and it has not. Else the last records
-//! that a partition got could vanish with one damaged frame, and nothing would show the gap: their offsets would be
-//! given again.
+//! Each frame lists the log end offsets of the partitions that appear in the previous frame but not in this one.
+//! Without the list, one corrupt frame could drop a partition's last records unnoticed, and their offsets would be
+//! assigned again.
 //!
-//! | frame | holds | and says |
+//! | Frame | Batches | Log ends |
 //! |---|---|---|
 //! | 7 | `a` 10–12, `b` 5 | |
 //! | 8 | `b` 6 | `a` ended at 13 |
 //! | 9 | `b` 7 | |
 //!
-//! Frame 7 is damaged: frame 8 continues `b` at 6, and `a` at 13. Both lack something, and are fenced.
+//! If frame 7 is corrupt, frame 8 shows that `b` had reached offset 6 and `a` offset 13. Both partitions are missing
+//! records and are quarantined.
 //!
-//! The payload is a list of these, little-endian:
+//! The payload is a list of little-endian records:
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 0–15, 16–19 | topic id, partition |
 //! | 20–23 | ownership generation |
-//! | 24–31 | the offset behind its last record |
+//! | 24–31 | log end offset |
 
 use zerocopy::byteorder::little_endian::{I32, I64, U32};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::base::{Offset, PartitionKey, TopicId};
 
-/// Bytes of a frame that batches leave for this: the frame before has 2 MiB of entries, or few of them.
+/// Bytes reserved in each frame for the list. This suffices because the previous frame has either at most 2 MiB of
+/// entries or only a few large ones.
 pub(super) const ENDS_BYTES_MAX: usize = 1024 * 1024;
 
-/// Where a partition's log ended.
+/// A partition's log end offset as stored in the journal.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
 pub struct LogEnd {
@@ -39,7 +41,7 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// Of a partition under an ownership generation.
+    /// Creates the record for a partition at the given ownership generation.
     #[must_use]
     pub fn new(key: PartitionKey, generation: u32, end: Offset) -> LogEnd {
         LogEnd {
@@ -50,19 +52,19 @@ impl LogEnd {
         }
     }
 
-    /// Whose.
+    /// The topic id and partition index.
     #[must_use]
     pub fn key(&self) -> PartitionKey {
         PartitionKey { topic: TopicId(uuid::Uuid::from_bytes(self.topic)), index: self.partition.get() }
     }
 
-    /// Its ownership generation then.
+    /// The partition's ownership generation when the record was written.
     #[must_use]
     pub fn generation(&self) -> u32 {
         self.generation.get()
     }
 
-    /// The offset behind its last record.
+    /// The log end offset.
     #[must_use]
     pub fn end(&self) -> Offset {
         Offset(self.end.get())

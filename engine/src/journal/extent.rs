@@ -1,16 +1,16 @@
-//! Large batches that go straight to their segment.
+//! Extents: the full blocks of large batches, written directly to their segment instead of through the journal.
 //!
-//! A batch at position `p` of its segment seldom begins or ends on a block boundary. Its whole blocks
-//! are written to the segment at once; the partial blocks at both ends ride in the journal, in an
-//! `extent` entry, and reach the segment by the ordinary writer:
+//! A batch at segment position `p` rarely starts or ends on a block boundary. Its full blocks are written to the
+//! segment during the commit. The partial blocks at both ends are stored in an `extent` journal entry, and the segment
+//! writer copies them later:
 //!
 //! ```text
 //! segment   |....hhhh|MMMMMMMM|MMMMMMMM|ttt.....|     . other batches   h head   M middle   t tail
 //!                p                          p + bytes
 //! ```
 //!
-//! Batches of one frame that follow each other in a segment are written together, with the blocks that they share (*seams*). Each has
-//! its entry all the same, so a start knows no difference:
+//! Batches of one frame that are adjacent in a segment are written together, including the blocks that they share
+//! (*seams*). Each batch still has its own entry, so recovery treats both cases alike:
 //!
 //! ```text
 //! segment   |....hhhh|MMMMMMMM|ttthhhhh|MMMMMMMM|MMMMMMMM|tt......|
@@ -21,13 +21,13 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0–60 | the batch's header, stamped |
-//! | 61 … | head: the batch's bytes up to the first block boundary behind `p` |
-//! | … | tail: its bytes from the last block boundary on |
+//! | 0–60 | the batch header, with base offset and leader epoch set |
+//! | 61 … | head: the batch's bytes up to the first block boundary at or after `p` |
+//! | … | tail: the batch's bytes after the last block boundary |
 //!
-//! Lengths of head and tail follow from `p` and the length in the header. CRC-32C of the payload
-//! stands in the entry header, so a frame verifies without its segments. The middle is verified
-//! together with both ends by the batch's own CRC.
+//! The lengths of the head and tail follow from `p` and the batch length. The entry header stores the payload's
+//! CRC-32C, so a frame can be verified without reading segments. The batch's own CRC verifies the middle together with
+//! the head and tail.
 //!
 //! Worked example: a batch of 300,000 bytes at position 10,000 has a head of 2,288 bytes (up to
 //! 12,288 = 3 × 4,096), a middle of 294,912 (72 blocks, up to 307,200) and a tail of 2,800. Its entry
@@ -43,19 +43,19 @@ use crate::base::Offset;
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES, crc_matches};
 
-/// How a batch lies over the blocks of its segment, in bytes. `head + middle + tail` is its length.
+/// The division of a batch at its segment's block boundaries. `head + middle + tail` is the batch length in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shape {
-    /// Up to the first block boundary at or behind its start.
+    /// The number of bytes before the first block boundary.
     pub head: usize,
-    /// Whole blocks.
+    /// The number of bytes in full blocks.
     pub middle: usize,
-    /// What follows them: less than a block.
+    /// The number of bytes after the last full block.
     pub tail: usize,
 }
 
 impl Shape {
-    /// The shape of `bytes` bytes at `position`. A batch that covers no whole block is all head.
+    /// Splits a batch of length `bytes` at segment `position`. A batch that covers no full block is all head.
     #[must_use]
     pub fn of(position: u64, bytes: usize) -> Shape {
         let head = (position.wrapping_neg() % BLOCK as u64) as usize;
@@ -66,80 +66,80 @@ impl Shape {
         Shape { head, middle, tail: bytes - head - middle }
     }
 
-    /// Bytes of an extent entry's payload.
+    /// Returns the payload size of the batch's extent entry.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         HEADER_BYTES + self.head + self.tail
     }
 }
 
-/// The whole blocks of batches that follow each other, to be written to their segment with the frame.
+/// The full blocks of consecutive batches, written to their segment as part of a frame's commit.
 pub struct Extent<B> {
     /// The partition's slot in its shard.
     pub slot: u32,
-    /// Where they go in the segment: a multiple of a block.
+    /// The block-aligned position in the segment.
     pub at: u64,
-    /// Buffers with the bytes of each to write (a multiple of a block).
+    /// Each buffer with the number of bytes to write, a multiple of the block size.
     pub buffers: SmallVec<[(B, usize); 4]>,
     segment: Offset,
-    /// Where the frame has the tail of the last batch.
+    /// The byte range of the last batch's tail in the frame.
     pub(super) tail: Range<usize>,
 }
 
 impl<B: DerefMut<Target = [u8]>> Extent<B> {
-    /// One without blocks, for the batch at `place`.
+    /// Creates an empty extent for the batch at `place`.
     pub(super) fn new(slot: u32, place: &BatchPlace) -> Extent<B> {
         let at = place.position.next_multiple_of(BLOCK as u64);
         Extent { slot, at, buffers: SmallVec::new(), segment: place.segment, tail: 0..0 }
     }
 
-    /// Bytes to write.
+    /// Returns the number of bytes to write.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.buffers.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Whether the batch at `place` begins where its last one ends.
+    /// Whether the batch at `place` directly follows this extent's last batch.
     pub(super) fn leads_to(&self, slot: u32, place: &BatchPlace) -> bool {
         (self.slot, self.segment) == (slot, place.segment)
             && self.at + (self.bytes() + self.tail.len()) as u64 == place.position
     }
 
-    /// The buffers that it lacks for `more` bytes, large enough for the `expected` bytes of all its batches where `take` has such:
-    /// each is a write of its own.
+    /// Allocates the buffers needed for `additional` bytes, or returns `None` if the pool is exhausted. Each buffer
+    /// costs one write, so they are sized for the extent's `expected` total if the pool allows.
     pub(super) fn buffers_for(
         &self,
-        more: usize,
+        additional: usize,
         expected: usize,
-        mut take: impl FnMut(usize) -> Option<B>,
+        mut allocate: impl FnMut(usize) -> Option<B>,
     ) -> Option<SmallVec<[(B, usize); 4]>> {
         let mut capacity: usize = self.buffers.iter().map(|(buffer, _)| buffer.len()).sum();
-        let need = self.bytes() + more;
-        // One that outgrows what was expected doubles.
+        let need = self.bytes() + additional;
+        // An extent that outgrows the estimate doubles in size.
         let wanted = need.max(if need <= expected { expected } else { 2 * self.bytes() });
         let mut buffers = SmallVec::new();
         while capacity < need {
             let size = |goal: usize| (goal - capacity).next_multiple_of(BLOCK).min(IO_BYTES_MAX);
-            let buffer = take(size(wanted)).or_else(|| take(size(need)))?;
+            let buffer = allocate(size(wanted)).or_else(|| allocate(size(need)))?;
             capacity += buffer.len();
             buffers.push((buffer, 0));
         }
         Some(buffers)
     }
 
-    /// Adds bytes for which it has the buffers.
+    /// Appends bytes. The buffers must already have enough capacity.
     pub(super) fn put(&mut self, mut bytes: &[u8]) {
         for (buffer, used) in &mut self.buffers {
-            let (now, later) = bytes.split_at(bytes.len().min(buffer.len() - *used));
-            buffer[*used..][..now.len()].copy_from_slice(now);
-            *used += now.len();
-            bytes = later;
+            let (chunk, rest) = bytes.split_at(bytes.len().min(buffer.len() - *used));
+            buffer[*used..][..chunk.len()].copy_from_slice(chunk);
+            *used += chunk.len();
+            bytes = rest;
         }
-        assert!(bytes.is_empty(), "`buffers_for` made room");
+        assert!(bytes.is_empty(), "write exceeds the extent's buffers");
     }
 }
 
-/// The payload of an extent entry, read back.
+/// The parsed payload of an extent entry.
 #[derive(Clone, Copy, Debug)]
 pub struct ExtentView<'a> {
     /// The batch's header.
@@ -148,32 +148,31 @@ pub struct ExtentView<'a> {
     pub head: &'a [u8],
     /// Where the middle begins in the segment.
     pub at: u64,
-    /// Its length in bytes.
+    /// The length of the middle in bytes.
     pub middle: usize,
-    /// The batch's bytes behind the middle.
+    /// The batch's bytes after the middle.
     pub tail: &'a [u8],
 }
 
 impl<'a> ExtentView<'a> {
-    /// Reads the payload of the extent entry for `place`; `None` if it contradicts itself or names
-    /// another batch.
+    /// Parses the payload of an extent entry. Returns `None` if it is inconsistent or does not match `place`.
     #[must_use]
     pub fn read(place: &BatchPlace, payload: &'a [u8]) -> Option<ExtentView<'a>> {
         let header = BatchHeader::peek(payload)?;
         let total = header.total_bytes()?;
         let shape = Shape::of(place.position, total);
-        let whole = shape.middle > 0
+        let is_valid = shape.middle > 0
             && payload.len() == shape.payload_bytes()
             && header.base_offset() == place.base_offset
             && header.last_offset() == place.last_offset
             && header.leader_epoch() == place.leader_epoch;
         let at = place.position.checked_add(shape.head as u64)?;
         let (head, tail) = payload.get(HEADER_BYTES..)?.split_at_checked(shape.head)?;
-        whole.then_some(ExtentView { header, head, at, middle: shape.middle, tail })
+        is_valid.then_some(ExtentView { header, head, at, middle: shape.middle, tail })
     }
 
-    /// Whether these bytes are the batch's middle: with both ends they are the batch that the header
-    /// opens. What an earlier use of the file left there is not.
+    /// Whether `middle`, joined with the head and tail, forms a valid batch with the expected header. This rejects
+    /// stale data from an earlier use of the file.
     #[must_use]
     pub fn holds(&self, middle: &[u8]) -> bool {
         if middle.len() != self.middle {

@@ -1,4 +1,4 @@
-//! The bytes of a journal file.
+//! The on-disk format of journal files.
 //!
 //! A file is a header block and then frames, each starting on a block of 4 KiB. All integers are
 //! little-endian.
@@ -8,10 +8,10 @@
 //! | bytes | field |
 //! |---|---|
 //! | 0–7 | magic `RLJRNL01`, or `RLJRNL02` if a frame of the file may hold a `state` entry |
-//! | 8–15 | incarnation: rises per core, new at every reuse; its low 16 bits are the core, so that a frame of another core's file never passes for one of this |
+//! | 8–15 | incarnation: increases per core with each use of a file; the low 16 bits are the core |
 //! | 16–23 | the sequence number of the file's first frame |
 //! | 24–25 | core |
-//! | 26–27 | how many frames right before the first one no flush covers: only relaxed topics' can be such; 65,535 stands for that many or more |
+//! | 26–27 | number of unflushed frames (relaxed topics only) just before the first frame; saturates at 65,535 |
 //! | 28–31 | CRC-32C of bytes 0–27 |
 //!
 //! Frame header:
@@ -32,14 +32,14 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0 | kind: 1 batch · 2 log start (no payload) · 4 extent · 5 state · 6 ends · 7 shown (3 is reserved) |
+//! | 0 | kind: 1 batch, 2 log start (no payload), 3 reserved, 4 extent, 5 state, 6 log ends, 7 high watermarks |
 //! | 1–3 | zero |
 //! | 4–7 | bytes of payload |
 //! | 8–23 | topic id |
 //! | 24–27 | partition |
 //! | 28–31 | ownership generation |
 //! | 32–35 | leader epoch |
-//! | 36–39 | extent, state, ends, shown: CRC-32C of the payload; else zero |
+//! | 36–39 | CRC-32C of the payload for kinds 4 to 7, otherwise zero |
 //! | 40–47 | base offset (log start, state: the log start offset) |
 //! | 48–55 | last offset |
 //! | 56–63 | base offset of the segment |
@@ -47,15 +47,16 @@
 //! | 72–79 | wall clock at append, ms |
 //!
 //! A batch's payload is covered by its own CRC-32C, and the 16 bytes outside that CRC (base offset,
-//! length, epoch) by the entry header, which repeats them. The payload of an extent is drawn in
+//! length, epoch) by the entry header, which repeats them. The payload of an extent is described in
 //! `extent.rs`.
 //!
-//! A `state` says all that is known of a partition, as a checkpoint does, under a generation that is above that of
-//! every entry before it: those are void. It is written where a log is cut, or comes from another core. A release
-//! that does not know it would pass over it and read the old log as whole, so files that may hold one have a magic
-//! that such a release refuses.
+//! A `state` entry is a full snapshot of a partition, as in a checkpoint. Its generation is higher than that of the
+//! partition's earlier entries, which it supersedes. It is written when a log is truncated or moves from another core.
+//! A release without support for it would skip the entry and restore the old log, so files that may contain one use a
+//! magic that those releases reject.
 //!
-//! `ends` and `shown` are about many partitions, and the fields behind the payload's CRC are zero. See `ends.rs` and `shown.rs`.
+//! Log end and high watermark entries cover many partitions, so their per-partition header fields are zero. See
+//! `log_ends.rs` and `high_watermark.rs`.
 
 use zerocopy::byteorder::little_endian::{I32, I64, U16, U32, U64};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -63,7 +64,7 @@ use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligne
 use crate::base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
 use crate::io::BLOCK;
 
-/// Length of the block that opens a journal file, in bytes.
+/// Length of a journal file's header block, in bytes.
 pub const FILE_HEADER_BYTES: u64 = BLOCK as u64;
 
 /// Length of a frame's header, in bytes.
@@ -72,18 +73,18 @@ pub const FRAME_HEADER_BYTES: usize = 64;
 /// Length of an entry's header, in bytes.
 pub const ENTRY_BYTES: usize = 80;
 
-/// No frame is longer, in bytes, so that reading one back needs bounded memory. It suffices for the largest batch
-/// and what the open frame held before that.
+/// Maximum frame length in bytes, which bounds the memory needed to read a frame. It fits the largest batch plus the
+/// entries already in the open frame.
 pub const FRAME_BYTES_MAX: usize = 132 * 1024 * 1024;
 
 const FILE_MAGIC: [u8; 8] = *b"RLJRNL01";
-/// Of a file that may hold states.
+/// The magic of a file that may contain state entries.
 const FILE_MAGIC_STATES: [u8; 8] = *b"RLJRNL02";
-/// Bytes of the magic that every version has.
+/// The position of the version digits in the magic.
 const FILE_VERSION_AT: usize = 6;
 const FRAME_MAGIC: [u8; 8] = *b"RLFRAME1";
 
-/// What opens a journal file.
+/// The header at the start of a journal file.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
 pub struct FileHeader {
@@ -100,29 +101,31 @@ const FILE_CRC_AT: usize = 28;
 /// Bits of an incarnation that hold the core.
 const CORE_BITS: u32 = 16;
 
-/// The incarnation of a core's next file, above any that was seen: of this core, or of another. All cores begin
-/// a life with the same numbers, so without the core in it a frame that went astray would pass.
+/// Returns the incarnation for a core's next file, given the `highest` one seen on any core.
+///
+/// All cores start from the same numbers. Including the core ensures that a misdirected write of another core's frame
+/// is not accepted as valid.
 #[must_use]
 pub fn next_incarnation(highest: u64, core: u16) -> u64 {
     ((highest >> CORE_BITS) + 1) << CORE_BITS | u64::from(core)
 }
 
-/// Whether a file or frame of this incarnation may be a core's. Those below 65,536 are of journals that were
-/// written before the core was part of it: they may be anybody's.
+/// Whether a file or frame with this incarnation may belong to `core`. Incarnations below 65,536 use an older format
+/// without the core, so they may belong to any core.
 #[must_use]
 pub fn may_be_of(incarnation: u64, core: u16) -> bool {
     incarnation >> CORE_BITS == 0 || incarnation as u16 == core
 }
 
 impl FileHeader {
-    /// A header for a file about to be used. Everything up to the frame `flush_mark` was flushed; what lies
-    /// between that and the first frame is acknowledged and was only written.
+    /// Creates the header for a new use of a file. Frames up to `flush_mark` have been flushed. Those between it and
+    /// `first_sequence` were written and acknowledged without a flush.
     ///
     /// # Panics
     /// If the flush mark is not below the first frame.
     #[must_use]
     pub fn new(core: u16, incarnation: u64, first_sequence: u64, flush_mark: u64) -> FileHeader {
-        assert!(flush_mark < first_sequence, "frame {first_sequence} is not written yet");
+        assert!(flush_mark < first_sequence, "flush mark must precede frame {first_sequence}");
         let unflushed = u16::try_from(first_sequence - 1 - flush_mark).unwrap_or(u16::MAX);
         let mut header = FileHeader {
             magic: FILE_MAGIC,
@@ -136,7 +139,7 @@ impl FileHeader {
         header
     }
 
-    /// The same for a file whose frames may hold states of partitions.
+    /// Marks the file as one that may contain state entries.
     #[must_use]
     pub fn with_states(mut self) -> FileHeader {
         self.magic = FILE_MAGIC_STATES;
@@ -148,16 +151,16 @@ impl FileHeader {
         self.crc = crc32c::crc32c(&self.as_bytes()[..FILE_CRC_AT]).into();
     }
 
-    /// The header at the start of a block, if one stands there whole.
+    /// Parses the header at the start of `block`. Returns `None` unless its magic and checksum are valid.
     #[must_use]
     pub fn read(block: &[u8]) -> Option<FileHeader> {
         let (header, _) = FileHeader::read_from_prefix(block).ok()?;
         let known = [FILE_MAGIC, FILE_MAGIC_STATES].contains(&header.magic);
-        let whole = known && header.crc.get() == crc32c::crc32c(&block[..FILE_CRC_AT]);
-        whole.then_some(header)
+        let is_valid = known && header.crc.get() == crc32c::crc32c(&block[..FILE_CRC_AT]);
+        is_valid.then_some(header)
     }
 
-    /// Whether a block begins as a journal file of another version of the format does.
+    /// Whether `block` starts with the journal magic of an unknown format version.
     #[must_use]
     pub fn is_newer(block: &[u8]) -> bool {
         block.starts_with(&FILE_MAGIC[..FILE_VERSION_AT])
@@ -165,7 +168,8 @@ impl FileHeader {
             && block[FILE_VERSION_AT..].iter().take(2).all(u8::is_ascii_digit)
     }
 
-    /// Whether a header of an unknown version has the checksum of a known one, so that no later release wrote it.
+    /// Whether the checksum matches once a known version is substituted. If so, the version bytes are corrupt and the
+    /// file is not from a newer release.
     pub(crate) fn has_corrupt_version(block: &[u8]) -> bool {
         let rest = block.get(FILE_MAGIC.len()..).unwrap_or_default();
         [FILE_MAGIC, FILE_MAGIC_STATES]
@@ -191,14 +195,14 @@ impl FileHeader {
         self.first_sequence.get()
     }
 
-    /// Whose file it is.
+    /// The core that wrote the file.
     #[must_use]
     pub fn core(&self) -> u16 {
         self.core.get()
     }
 
-    /// Whether a frame before the first one was acknowledged without a flush: it may be gone, and is no damage
-    /// then.
+    /// Whether frame `sequence` precedes this file and was acknowledged without a flush. Losing such a frame does not
+    /// count as corruption.
     #[must_use]
     pub fn was_unflushed(&self, sequence: u64) -> bool {
         let (first, unflushed) = (self.first_sequence(), self.unflushed.get());
@@ -206,7 +210,7 @@ impl FileHeader {
     }
 }
 
-/// What opens a frame.
+/// The header at the start of a journal frame.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy, Debug)]
 #[repr(C)]
 pub struct FrameHeader {
@@ -224,7 +228,7 @@ pub struct FrameHeader {
 const _: () = assert!(size_of::<FrameHeader>() == FRAME_HEADER_BYTES);
 
 impl FrameHeader {
-    /// A sealed header. `entries_crc` is the CRC-32C of all entry headers in order.
+    /// Creates a header with its checksum. `entries_crc` is the CRC-32C of all entry headers in order.
     #[must_use]
     pub fn new(
         incarnation: u64,
@@ -249,30 +253,30 @@ impl FrameHeader {
         header
     }
 
-    /// The header at the start of `bytes`, if its magic stands there and its length can be true.
-    /// The checksum is not known to hold until the entries are walked.
+    /// Parses the header at the start of `bytes`, checking only the magic and the length limit. Verifying the checksum
+    /// requires the entry headers.
     #[must_use]
     pub fn peek(bytes: &[u8]) -> Option<FrameHeader> {
         let (header, _) = FrameHeader::read_from_prefix(bytes).ok()?;
-        let possible = header.magic == FRAME_MAGIC
+        let is_plausible = header.magic == FRAME_MAGIC
             && header.payload_bytes.get() as usize <= FRAME_BYTES_MAX - FRAME_HEADER_BYTES;
-        possible.then_some(header)
+        is_plausible.then_some(header)
     }
 
-    /// Whether the stored checksum follows from `entries_crc` and this header.
+    /// Whether the stored checksum matches the one computed from `entries_crc` and this header.
     #[must_use]
     pub fn matches(&self, entries_crc: u32) -> bool {
-        let bare = FrameHeader { crc: 0.into(), ..*self };
-        crc32c::crc32c_append(entries_crc, bare.as_bytes()) == self.crc.get()
+        let without_crc = FrameHeader { crc: 0.into(), ..*self };
+        crc32c::crc32c_append(entries_crc, without_crc.as_bytes()) == self.crc.get()
     }
 
-    /// The incarnation of the file it was written to.
+    /// The incarnation of the file that the frame was written to.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.incarnation.get()
     }
 
-    /// The frame's number.
+    /// The frame's sequence number.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence.get()
@@ -284,39 +288,39 @@ impl FrameHeader {
         self.flush_mark.get()
     }
 
-    /// Bytes of entries behind the header.
+    /// The total size of the entries in bytes.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         self.payload_bytes.get() as usize
     }
 
-    /// The claimed number of entries.
+    /// The number of entries according to the header.
     #[must_use]
     pub fn entries(&self) -> u32 {
         self.entries.get()
     }
 
-    /// The whole frame on disk: header, entries and padding to the next block.
+    /// The frame's size on disk: header, entries and padding to the next block.
     #[must_use]
     pub fn disk_bytes(&self) -> usize {
         (FRAME_HEADER_BYTES + self.payload_bytes()).next_multiple_of(BLOCK)
     }
 }
 
-/// What an entry says.
+/// The type of a journal entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryKind {
-    /// A record batch with its bytes.
+    /// A complete record batch.
     Batch,
-    /// The log start offset rose; nothing below it may come back.
+    /// A new log start offset. Recovery must not restore records below it.
     LogStart,
-    /// A record batch whose whole blocks are in its segment; the rest of its bytes is here.
+    /// The header, head and tail of a record batch whose full blocks are in its segment.
     Extent,
-    /// All that is known of a partition: what came before it is void.
+    /// A snapshot of a partition's state, which supersedes the partition's earlier entries.
     State,
-    /// Where partitions ended that the frame before has something of.
+    /// The log end offsets of partitions that appear in the previous frame but not in this one.
     Ends,
-    /// Up to where readers were shown partitions.
+    /// The high watermarks of replicated partitions.
     Shown,
 }
 
@@ -354,29 +358,29 @@ pub struct EntryHeader {
 
 const _: () = assert!(size_of::<EntryHeader>() == ENTRY_BYTES);
 
-/// Where and whose a batch is: what its entry header is made of.
+/// The partition, offsets and segment position assigned to a batch. Stored in the batch's entry header.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchPlace {
     /// The partition.
     pub key: PartitionKey,
-    /// Its ownership generation.
+    /// The partition's ownership generation.
     pub generation: u32,
     /// The leader epoch stamped into the batch.
     pub leader_epoch: LeaderEpoch,
-    /// First offset.
+    /// The batch's first offset.
     pub base_offset: Offset,
-    /// Last offset.
+    /// The batch's last offset.
     pub last_offset: Offset,
-    /// Base offset of the segment it belongs to.
+    /// The base offset of the batch's segment.
     pub segment: Offset,
-    /// Its position there, in bytes.
+    /// The batch's byte position in the segment.
     pub position: u64,
-    /// When it was appended.
+    /// The wall-clock time of the append.
     pub appended_at: WallMs,
 }
 
 impl EntryHeader {
-    /// The header of a batch entry.
+    /// Creates the header of a batch entry.
     #[must_use]
     pub fn batch(place: &BatchPlace, payload_bytes: u32) -> EntryHeader {
         EntryHeader {
@@ -396,13 +400,13 @@ impl EntryHeader {
         }
     }
 
-    /// The header of a log-start entry.
+    /// Creates the header of a log start entry.
     #[must_use]
     pub fn log_start(place: &BatchPlace) -> EntryHeader {
         EntryHeader { kind: EntryKind::LogStart.code(), ..EntryHeader::batch(place, 0) }
     }
 
-    /// The header of an extent entry over its whole payload's length and CRC-32C.
+    /// Creates the header of an extent entry from its payload's length and CRC-32C.
     #[must_use]
     pub fn extent(place: &BatchPlace, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
         EntryHeader {
@@ -412,7 +416,7 @@ impl EntryHeader {
         }
     }
 
-    /// The header of a state entry over its whole payload's length and CRC-32C.
+    /// Creates the header of a state entry from its payload's length and CRC-32C.
     #[must_use]
     pub fn state(place: &BatchPlace, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
         EntryHeader {
@@ -421,7 +425,7 @@ impl EntryHeader {
         }
     }
 
-    /// The header of an entry about many partitions, over its whole payload's length and CRC-32C.
+    /// Creates the header of an entry that lists many partitions, from its payload's length and CRC-32C.
     #[must_use]
     pub fn list(kind: EntryKind, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
         EntryHeader {
@@ -432,7 +436,7 @@ impl EntryHeader {
         }
     }
 
-    /// The header at the start of `bytes`; `None` if fewer than [`ENTRY_BYTES`] are there.
+    /// Parses the header at the start of `bytes`. Returns `None` if the input is shorter than [`ENTRY_BYTES`].
     #[must_use]
     pub fn peek(bytes: &[u8]) -> Option<EntryHeader> {
         EntryHeader::read_from_prefix(bytes).ok().map(|(header, _)| header)
@@ -452,7 +456,7 @@ impl EntryHeader {
         }
     }
 
-    /// Bytes of payload behind the header.
+    /// The size of the payload in bytes.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         self.payload_bytes.get() as usize
@@ -464,7 +468,7 @@ impl EntryHeader {
         self.payload_crc.get()
     }
 
-    /// Where and whose.
+    /// The entry's partition, offsets and segment position.
     #[must_use]
     pub fn place(&self) -> BatchPlace {
         BatchPlace {
@@ -483,13 +487,13 @@ impl EntryHeader {
     }
 }
 
-/// `journal-00000007`.
+/// Returns the name of a journal file, such as `journal-00000007`.
 #[must_use]
 pub fn file_name(number: u32) -> String {
     format!("journal-{number:08}")
 }
 
-/// The number in a journal file's name, if it is one.
+/// Parses the number from a journal file's name. Returns `None` for any other name.
 #[must_use]
 pub fn file_number(name: &str) -> Option<u32> {
     let digits = name.strip_prefix("journal-")?;

@@ -1,14 +1,24 @@
-//! One core's journal: where an acknowledged record lies first.
+//! The journal: a per-core write-ahead log that stores records before they are acknowledged.
 //!
-//! The appends of all partitions of a core become one frame, one aligned write, one flush. A frame
-//! is durable when it and every earlier frame of the core were written before a flush that returned.
-//! Frames are numbered without gaps; a file's incarnation is new at every reuse, so what an earlier
-//! use left behind never passes for data. The whole blocks of a large batch may go straight to its
-//! segment; then its frame is durable only when they are too.
+//! A commit combines the appends of all partitions of a core into one frame, which needs one aligned write and one
+//! flush. A frame is durable once a completed flush covers it and all earlier frames of the core. The full blocks of a
+//! large batch may be written directly to its segment as an extent. The frame is then durable only once the extent is.
 //!
-//! This module holds the formats and the decisions: [`FrameBuilder`] fills a frame, [`Ring`] says
-//! which file it goes to and which may be reused, [`Scan`] reads a file back and tells a torn end
-//! from damage. The I/O is in `broker::commit` and `broker::recovery`.
+//! Frames have consecutive sequence numbers. A file gets a new incarnation number each time it is reused, so stale
+//! frames are never mistaken for current data.
+//!
+//! This module contains the formats and the logic. The I/O is in `shard::journal` and `shard::recovery`.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `layout` | file, frame and entry headers |
+//! | `builder` | [`FrameBuilder`], which fills a frame |
+//! | `extent` | large batches that are written directly to segments |
+//! | `log_ends` | entries that identify the partitions affected by a corrupt frame |
+//! | `high_watermark` | entries that persist high watermarks |
+//! | `ring` | [`JournalRing`], which assigns frames to files and recycles the files |
+//! | `reframe` | re-encoding a frame for another file |
+//! | `scan` | verifying frames, and distinguishing a torn write from corruption |
 
 mod builder;
 mod ends;

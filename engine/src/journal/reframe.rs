@@ -1,4 +1,4 @@
-//! A sealed frame once more, for another file of the journal.
+//! Re-encodes a sealed frame so that it can be written to a different journal file.
 
 use zerocopy::IntoBytes;
 
@@ -6,18 +6,19 @@ use super::extent::ExtentView;
 use super::layout::{ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, FrameHeader};
 use crate::io::BLOCK;
 
-/// The frame `frame` as it is written to a file of this incarnation, padded to whole blocks. Its number and
-/// its entries stay; the extent with number `i`, counted from 0, becomes a batch with all its bytes where
-/// `whole(i)` gives its whole blocks.
+/// Re-encodes `frame` for a file with the given incarnation, padded to full blocks.
+///
+/// The sequence number and entries are preserved. If `extent_blocks(i)` returns the full blocks of the frame's `i`-th
+/// extent entry, counting from 0, that entry is converted to an ordinary batch entry.
 ///
 /// # Panics
-/// If `frame` is not one that this process sealed, or `whole` gives other bytes than the extent's.
+/// If `frame` is not a valid sealed frame, or `extent_blocks` returns the wrong number of bytes.
 #[must_use]
 pub fn reframe(
     frame: &[u8],
     incarnation: u64,
     flush_mark: u64,
-    mut whole: impl FnMut(usize) -> Option<Vec<u8>>,
+    mut extent_blocks: impl FnMut(usize) -> Option<Vec<u8>>,
 ) -> Vec<u8> {
     let old = FrameHeader::peek(frame).expect("a sealed frame has a header");
     let mut rest = &frame[FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + old.payload_bytes()];
@@ -29,18 +30,18 @@ pub fn reframe(
         parts.iter().for_each(|part| out.extend_from_slice(part));
     };
     while let Some(header) = EntryHeader::peek(rest) {
-        let (payload, behind) = rest[ENTRY_BYTES..].split_at(header.payload_bytes());
-        rest = behind;
+        let (payload, remaining) = rest[ENTRY_BYTES..].split_at(header.payload_bytes());
+        rest = remaining;
         let number = extents;
         extents += usize::from(header.kind() == Some(EntryKind::Extent));
-        let middle = if extents > number { whole(number) } else { None };
+        let middle = if extents > number { extent_blocks(number) } else { None };
         let Some(middle) = middle else {
             put(&mut out, &header, &[payload]);
             continue;
         };
         let place = header.place();
-        let extent = ExtentView::read(&place, payload).expect("a sealed extent");
-        assert!(middle.len() == extent.middle, "{} bytes of whole blocks", middle.len());
+        let extent = ExtentView::read(&place, payload).expect("a sealed frame has valid extents");
+        assert!(middle.len() == extent.middle, "wrong extent length: {} bytes", middle.len());
         let bytes = extent.head.len() + extent.middle + extent.tail.len();
         let batch = EntryHeader::batch(&place, bytes as u32);
         put(&mut out, &batch, &[extent.head, &middle, extent.tail]);
@@ -79,14 +80,14 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_moves_and_its_extents_may_become_whole() {
+    fn reframing_preserves_entries_and_can_inline_extents() {
         let mut builder = FrameBuilder::new();
-        let take = |bytes: usize| Some(vec![0xEE_u8; bytes.next_multiple_of(BLOCK)]);
+        let allocate = |bytes: usize| Some(vec![0xEE_u8; bytes.next_multiple_of(BLOCK)]);
         let (small, large) = (batch(100), batch(50_000));
-        builder.push_batch(0, &place(10, 0), &small, true, take).expect("memory");
-        builder.push_extent(1, &place(11, small.len() as u64), &large, 0, take).expect("memory");
-        builder.push_extent(2, &place(12, 5_000), &large, 0, take).expect("memory");
-        builder.push_log_start(0, &place(3, 0), take).expect("memory");
+        builder.push_batch(0, &place(10, 0), &small, true, allocate).expect("memory");
+        builder.push_extent(1, &place(11, small.len() as u64), &large, 0, allocate).expect("memory");
+        builder.push_extent(2, &place(12, 5_000), &large, 0, allocate).expect("memory");
+        builder.push_log_start(0, &place(3, 0), allocate).expect("memory");
         let sealed = builder.seal(5, 70, 69, Vec::new());
         let frame: Vec<u8> = sealed.buffers.iter().flat_map(|(b, n)| b[..*n].to_vec()).collect();
         let middle = |i: usize| -> Vec<u8> {
@@ -95,7 +96,7 @@ mod tests {
         for converted in [vec![], vec![1], vec![0, 1]] {
             let moved = reframe(&frame, 6, 68, |i| converted.contains(&i).then(|| middle(i)));
             assert!(moved.len().is_multiple_of(BLOCK));
-            let view = FrameView::verify(&moved, 6, 70).expect("it verifies");
+            let view = FrameView::verify(&moved, 6, 70).expect("the frame is valid");
             assert_eq!(view.header.flush_mark(), 68);
             let kinds: Vec<EntryKind> = view.entries().map(|e| e.kind).collect();
             let kind = |i| if converted.contains(&i) { EntryKind::Batch } else { EntryKind::Extent };

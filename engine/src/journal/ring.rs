@@ -1,4 +1,4 @@
-//! Which journal file takes the next frame, and which may be used again.
+//! Assigns frames to journal files and tracks when each file can be reused.
 
 use std::collections::VecDeque;
 
@@ -7,9 +7,9 @@ use super::layout::FILE_HEADER_BYTES;
 /// A journal file in use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalFile {
-    /// The number in its name.
+    /// The number in the file's name.
     pub number: u32,
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub bytes: u64,
 }
 
@@ -24,43 +24,44 @@ struct Used {
     covered: u64,
 }
 
-/// A file that is not used again, free or not, as long as the header of the one behind it may be lost.
+/// A file that must not be reused, even if it is free, while the header of its successor `next` is not durable.
 #[derive(Clone, Copy, Debug)]
 struct Kept {
     file: JournalFile,
     next: JournalFile,
 }
 
-/// The files of one core in their order of use.
+/// The journal files of one core, in order of use.
 ///
-/// `active → sealed → (a checkpoint covers its last sequence) → free → active`. One that failed goes
-/// `active → aside → (a checkpoint covers its last sequence) → gone`, and never takes a frame again. A file returns to
-/// `free` only by [`Ring::trim`]; where no other can be had, the active one follows itself once all
-/// of it is covered.
+/// A file cycles through `active → sealed → free → active`. [`JournalRing::trim`] frees a sealed file once a checkpoint
+/// covers its last frame. If no free file is usable, the active file is reused as soon as all its frames are covered.
+///
+/// After an I/O error, a file goes `active → failed → deletable` and is never written again. It becomes deletable once
+/// a checkpoint covers its last frame.
 #[derive(Debug, Default)]
 pub struct Ring {
     /// The highest sequence that a checkpoint covers.
     covered: u64,
-    /// The active file and its end when the next checkpoint began.
+    /// The active file's number and write position when the current checkpoint started.
     mark: Option<(u32, u64)>,
     active: Option<Used>,
     sealed: VecDeque<Used>,
     free: VecDeque<JournalFile>,
     /// Files that failed and hold frames that no checkpoint covers yet.
     aside: Vec<Used>,
-    /// Files that failed and hold nothing that is needed.
+    /// Failed files that recovery no longer needs.
     gone: Vec<JournalFile>,
     kept: Option<Kept>,
 }
 
 impl Ring {
-    /// A ring without files.
+    /// Creates a ring without files.
     #[must_use]
     pub fn new() -> Ring {
         Ring::default()
     }
 
-    /// Files in any state.
+    /// Returns the number of active, sealed and free files.
     #[must_use]
     pub fn files(&self) -> usize {
         self.sealed.len() + self.free.len() + usize::from(self.active.is_some())
@@ -73,34 +74,36 @@ impl Ring {
         sealed + self.active.map_or(0, |u| u.end - u.covered)
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of the active, sealed and free files.
     #[must_use]
     pub fn bytes_total(&self) -> u64 {
         let free: u64 = self.free.iter().map(|f| f.bytes).sum();
         free + self.sealed.iter().chain(&self.active).map(|u| u.file.bytes).sum::<u64>()
     }
 
-    /// The longest file: no frame that needs more can be placed.
+    /// Returns the size of the largest file, which limits the size of a frame.
     #[must_use]
     pub fn bytes_largest(&self) -> u64 {
         let free = self.free.iter().map(|f| f.bytes);
         free.chain(self.sealed.iter().chain(&self.active).map(|u| u.file.bytes)).max().unwrap_or(0)
     }
 
-    /// Whether a file waits to be used.
+    /// Whether there is a free file.
     #[must_use]
     pub fn has_free(&self) -> bool {
         !self.free.is_empty()
     }
 
-    /// The file that takes frames now.
+    /// Returns the file that frames are currently written to.
     #[must_use]
     pub fn active(&self) -> Option<JournalFile> {
         self.active.map(|used| used.file)
     }
 
-    /// Keeps the file that [`Ring::advance`] has just left from being used again: until [`Ring::keep_none`], or until the active one
-    /// has failed and a checkpoint covers it. False if another is kept still.
+    /// Prevents reuse of the file that [`JournalRing::advance`] has just sealed. The pin lasts until
+    /// [`JournalRing::unpin`], or until the active file has failed and a checkpoint covers it.
+    ///
+    /// Returns false if another file is still pinned or there is no file to pin.
     pub fn keep_last(&mut self) -> bool {
         let (None, Some(last), Some(active)) = (self.kept, self.sealed.back(), self.active) else {
             return false;
@@ -109,12 +112,12 @@ impl Ring {
         true
     }
 
-    /// The header behind the file that was kept is durable.
+    /// Releases the pinned file. Call this once the header of its successor is durable.
     pub fn keep_none(&mut self) {
         self.kept = None;
     }
 
-    /// A checkpoint begins: what the active file holds now will be covered when it is trimmed.
+    /// Records the write position at the start of a checkpoint. The next trim counts the frames before it as covered.
     pub fn mark(&mut self) {
         self.mark = self.active.map(|used| (used.file.number, used.end));
     }
@@ -124,26 +127,26 @@ impl Ring {
         self.free.push_back(file);
     }
 
-    /// The place for a frame of `bytes` in the active file: file and position. `None` if it has
-    /// none, or there is no active file.
+    /// Reserves `bytes` for a frame in the active file and returns the file and position. Returns `None` if the frame
+    /// does not fit or no file is active.
     pub fn place(&mut self, sequence: u64, bytes: usize) -> Option<(JournalFile, u64)> {
         let active = self.active.as_mut()?;
         if active.end + bytes as u64 > active.file.bytes {
             return None;
         }
-        assert!(sequence > active.last_sequence, "frames go in order");
+        assert!(sequence > active.last_sequence, "frame sequence numbers must increase");
         let at = active.end;
         active.end += bytes as u64;
         active.last_sequence = sequence;
         Some((active.file, at))
     }
 
-    /// Makes the next free file that can hold a frame of `bytes` the active one, before the frame
-    /// `first_sequence`. `None` while a checkpoint must free one first.
+    /// Activates the next free file that fits a frame of `bytes`. Its first frame will be `first_sequence`. Returns
+    /// `None` if a checkpoint must free a file first.
     pub fn advance(&mut self, first_sequence: u64, bytes: usize) -> Option<JournalFile> {
         let fits = |f: &JournalFile| FILE_HEADER_BYTES + bytes as u64 <= f.bytes;
-        let kept = self.kept.map(|kept| kept.file);
-        let file = match self.free.iter().position(|file| fits(file) && kept != Some(*file)) {
+        let pinned = self.kept.map(|pinned| pinned.file);
+        let file = match self.free.iter().position(|file| fits(file) && pinned != Some(*file)) {
             Some(index) => self.free.remove(index)?,
             None => self.active.filter(|a| a.last_sequence <= self.covered && fits(&a.file))?.file,
         };
@@ -157,31 +160,31 @@ impl Ring {
         Some(file)
     }
 
-    /// The active file failed: it takes no more frames. Gives its number.
+    /// Takes the active file out of use after an I/O error, and returns its number.
     pub fn set_aside(&mut self) -> Option<u32> {
         let failed = self.active.take()?;
         self.aside.push(failed);
         Some(failed.file.number)
     }
 
-    /// The active file, which holds no acknowledged frame, is one of the free again.
+    /// Returns the active file to the free list. It must not contain an acknowledged frame.
     pub fn give_back(&mut self) {
         self.free.extend(self.active.take().map(|used| used.file));
     }
 
-    /// The active file, which holds no acknowledged frame, is to be removed.
+    /// Marks the active file for deletion. It must not contain an acknowledged frame.
     pub fn abandon(&mut self) {
         self.gone.extend(self.active.take().map(|used| used.file));
     }
 
-    /// Whether a checkpoint that covers the frames up to `durable` lets go of a file that failed. Before its last
-    /// frames are acknowledged in another file none does.
+    /// Whether a checkpoint of the frames up to `durable` would make a failed file deletable. That requires the file's
+    /// last frames to have been rewritten to another file and acknowledged.
     #[must_use]
     pub fn lets_go_below(&self, durable: u64) -> bool {
         self.aside.iter().any(|used| used.last_sequence <= durable)
     }
 
-    /// Files that failed and may be removed.
+    /// Removes and returns the failed files that can be deleted.
     pub fn take_gone(&mut self) -> Vec<JournalFile> {
         std::mem::take(&mut self.gone)
     }
@@ -195,11 +198,11 @@ impl Ring {
         {
             active.covered = end;
         }
-        let (gone, aside): (Vec<Used>, Vec<Used>) =
+        let (deletable, failed): (Vec<Used>, Vec<Used>) =
             self.aside.drain(..).partition(|used| used.last_sequence <= covered);
-        self.aside = aside;
-        self.kept.take_if(|kept| gone.iter().any(|used| used.file == kept.next));
-        self.gone.extend(gone.into_iter().map(|used| used.file));
+        self.aside = failed;
+        self.kept.take_if(|pinned| deletable.iter().any(|used| used.file == pinned.next));
+        self.gone.extend(deletable.into_iter().map(|used| used.file));
         while let Some(used) = self.sealed.front() {
             if used.last_sequence > covered {
                 break;

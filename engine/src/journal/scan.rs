@@ -1,9 +1,9 @@
-//! Reading a journal back.
+//! Verifies journal frames and distinguishes a torn write from corruption.
 //!
-//! Worked example: frames 7, 8, 9 lie in a file; 9 carries flush mark 7. Frame 8 does not verify.
-//! Nothing says that 8 was ever flushed: the log is torn at 8 and frame 9 is void, valid or not,
-//! for several writes may have been in flight. Had 9 carried mark 8, then 8 was durable once and is
-//! damage: its bytes are kept and what it may have held is fenced.
+//! For example, a file contains frames 7, 8 and 9, and frame 8 is invalid. If frame 9 has flush mark 7, there is no
+//! evidence that frame 8 was flushed. Several writes may have been in flight, so the journal is torn at frame 8 and
+//! frame 9 is discarded even if it is valid. If frame 9 has flush mark 8, frame 8 was durable and is now corrupt. Its
+//! bytes are preserved, and the partitions that it may have covered are quarantined.
 
 use zerocopy::FromBytes;
 
@@ -14,43 +14,43 @@ use super::shown::ShownTo;
 use crate::base::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES, MAGIC, crc_matches};
 
-/// Why bytes are not the frame that was looked for.
+/// The reason why a frame failed verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// No frame header of this incarnation stands here: the written part of the file ends.
-    #[error("no frame of incarnation {incarnation} here")]
+    /// There is no frame header with the file's incarnation, which marks the end of the written data.
+    #[error("no journal frame with incarnation {incarnation} at this position")]
     Absent {
         /// The file's incarnation.
         incarnation: u64,
     },
-    /// A header stands here, of another number than the next.
-    #[error("frame {got}, expected {expected}")]
+    /// The frame has an unexpected sequence number.
+    #[error("found journal frame {got}, expected {expected}")]
     Sequence {
         /// The number found.
         got: u64,
         /// The number expected.
         expected: u64,
     },
-    /// The header or an entry header does not verify.
+    /// The frame header or an entry header is invalid.
     #[error("frame {sequence} fails its checksum")]
     Checksum {
-        /// The claimed number.
+        /// The sequence number according to the unverified header.
         sequence: u64,
     },
-    /// A batch in it, or the payload of an extent, does not verify.
-    #[error("a batch at {at} of frame {sequence} fails its checksum")]
+    /// A batch or another entry's payload is invalid.
+    #[error("the entry at byte {at} of frame {sequence} fails its checksum")]
     Batch {
-        /// The frame.
+        /// The frame's sequence number.
         sequence: u64,
-        /// Bytes from the frame's start.
+        /// The payload's byte position in the frame.
         at: usize,
     },
 }
 
-/// A frame whose checksums all hold.
+/// A frame whose checksums have all been verified.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameView<'a> {
-    /// Its header.
+    /// The frame header.
     pub header: FrameHeader,
     entries: &'a [u8],
 }
@@ -58,11 +58,11 @@ pub struct FrameView<'a> {
 /// One entry of a verified frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// What it says.
+    /// The entry's type.
     pub kind: EntryKind,
-    /// Where and whose.
+    /// The entry's partition, offsets and segment position.
     pub place: BatchPlace,
-    /// The batch; of an extent its header and both ends; of a state what a checkpoint has of the partition; a list.
+    /// The payload, whose format depends on [`EntryKind`].
     pub payload: &'a [u8],
     /// Where the payload starts, in bytes from the frame's start.
     pub at: usize,
@@ -70,40 +70,40 @@ pub struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// The header of its batch, if it has one.
+    /// Returns the batch header of a batch or extent entry, or `None` for other kinds.
     #[must_use]
     pub fn header(&self) -> Option<&'a BatchHeader> {
         let is_batch = [EntryKind::Batch, EntryKind::Extent].contains(&self.kind);
         if is_batch { BatchHeader::peek(self.payload) } else { None }
     }
 
-    /// What an extent entry says; `None` for other kinds.
+    /// Parses an extent entry. Returns `None` for other kinds.
     #[must_use]
     pub fn extent(&self) -> Option<ExtentView<'a>> {
         if self.kind == EntryKind::Extent { ExtentView::read(&self.place, self.payload) } else { None }
     }
 
-    /// Where partitions ended before this frame; none for other kinds.
+    /// Returns the records of a log end entry, or an empty slice for other kinds.
     #[must_use]
     pub fn ends(&self) -> &'a [LogEnd] {
-        let ends = if self.kind == EntryKind::Ends { self.payload } else { &[] };
-        <[LogEnd]>::ref_from_bytes(ends).unwrap_or_default()
+        let payload = if self.kind == EntryKind::Ends { self.payload } else { &[] };
+        <[LogEnd]>::ref_from_bytes(payload).unwrap_or_default()
     }
 
-    /// Up to where readers were shown partitions; none for other kinds.
+    /// Returns the records of a high watermark entry, or an empty slice for other kinds.
     #[must_use]
     pub fn shown(&self) -> &'a [ShownTo] {
-        let shown = if self.kind == EntryKind::Shown { self.payload } else { &[] };
-        <[ShownTo]>::ref_from_bytes(shown).unwrap_or_default()
+        let payload = if self.kind == EntryKind::Shown { self.payload } else { &[] };
+        <[ShownTo]>::ref_from_bytes(payload).unwrap_or_default()
     }
 }
 
 impl<'a> FrameView<'a> {
-    /// Verifies the frame at the start of `bytes`, which hold all of it (see
+    /// Verifies the frame at the start of `bytes`, which must contain the whole frame (see
     /// [`FrameHeader::disk_bytes`]).
     ///
     /// # Errors
-    /// Which check failed. Nothing of such a frame may be used.
+    /// Returns the check that failed. No part of such a frame may be used.
     pub fn verify(bytes: &'a [u8], incarnation: u64, expected: u64) -> Result<FrameView<'a>, FrameError> {
         let header = FrameHeader::peek(bytes)
             .filter(|h| h.incarnation() == incarnation)
@@ -116,7 +116,7 @@ impl<'a> FrameView<'a> {
         let entries =
             bytes.get(FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + header.payload_bytes()).ok_or(bad)?;
 
-        // First pass: the checksum over the headers makes lengths and kinds believable.
+        // Verify the headers first, so that their lengths and kinds can be trusted when checking the payloads.
         let (mut at, mut crc, mut count) = (0, 0, 0u32);
         while at < entries.len() {
             let head = entries.get(at..at + ENTRY_BYTES).ok_or(bad)?;
@@ -143,14 +143,14 @@ impl<'a> FrameView<'a> {
         Ok(view)
     }
 
-    /// Its entries, in order. Kinds of later versions are passed over.
+    /// Iterates over the entries in order, skipping unknown kinds from newer releases.
     #[must_use]
     pub fn entries(&self) -> Entries<'a> {
         Entries { rest: self.entries, at: FRAME_HEADER_BYTES }
     }
 }
 
-/// Walks the entries of a verified frame.
+/// An iterator over the entries of a verified frame.
 pub struct Entries<'a> {
     rest: &'a [u8],
     at: usize,
@@ -174,7 +174,7 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// The payload is whole and is of the batch that the entry header names.
+/// Whether the payload is intact and matches its entry header.
 fn payload_holds(entry: &Entry<'_>) -> bool {
     match entry.kind {
         EntryKind::Batch => batch_holds(entry),
@@ -190,7 +190,7 @@ fn batch_holds(entry: &Entry<'_>) -> bool {
     let Some(header) = entry.header() else { return false };
     entry.payload.len() >= HEADER_BYTES
         && header.total_bytes() == Some(entry.payload.len())
-        // Its checksum begins behind the magic.
+        // The batch CRC does not cover the magic byte.
         && header.magic() == MAGIC
         && header.base_offset() == entry.place.base_offset
         && header.last_offset() == entry.place.last_offset
@@ -198,7 +198,7 @@ fn batch_holds(entry: &Entry<'_>) -> bool {
         && crc_matches(entry.payload)
 }
 
-/// Where reading a core's frames in order stopped.
+/// The point at which a sequential scan of a core's journal stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScanEnd {
     /// The first sequence that has no valid frame.
@@ -207,16 +207,16 @@ pub struct ScanEnd {
     pub flush_mark: u64,
 }
 
-/// Torn or damaged.
+/// The cause of a missing or invalid frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Never flushed as far as anyone knows: the log ends here, and what follows is void.
+    /// There is no evidence that the frame was flushed. The journal ends here, and later frames are discarded.
     Torn,
-    /// It was durable once: keep the bytes, fence what it touched, say so.
+    /// The frame was once durable. Recovery preserves the bytes, quarantines the affected partitions and reports it.
     Damaged,
 }
 
-/// The rule: at or below the highest flush mark, what does not verify is damage.
+/// Classifies an invalid frame: corrupt if it is at or below the highest flush mark, otherwise torn.
 #[must_use]
 pub fn judge(end: ScanEnd) -> Verdict {
     if planted(Bug::TearIsDamage) {

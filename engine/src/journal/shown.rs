@@ -1,22 +1,23 @@
-//! Up to where readers were shown partitions that other brokers have too: where the others are away after a restart, nothing
-//! else tells.
+//! The on-disk format of the high watermarks of replicated partitions. A restarted broker has no other source for them
+//! while the other replicas are down.
 //!
-//! One entry of a frame is a list of these, little-endian; behind a checkpoint there is one of all partitions.
+//! A journal entry contains a list of these little-endian records. A list for all partitions follows each checkpoint.
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 0–15, 16–19 | topic id, partition |
-//! | 20–23 | the newest leader epoch that was known |
+//! | 20–23 | the latest known leader epoch |
 //! | 24–31 | the high watermark |
 //!
-//! It may lag. It never leads, for it names an epoch: what a log has of later ones was not meant.
+//! The stored value may lag the true high watermark. It never exposes uncommitted records, because it does not apply to
+//! records of epochs later than the stored one.
 
 use zerocopy::byteorder::little_endian::{I32, I64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::base::{LeaderEpoch, Offset, PartitionKey, TopicId};
 
-/// The high watermark of a partition under a leader epoch.
+/// A partition's high watermark and leader epoch as stored on disk.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(C)]
 pub struct ShownTo {
@@ -27,7 +28,7 @@ pub struct ShownTo {
 }
 
 impl ShownTo {
-    /// Readers see what is below `end`, and `epoch` is the newest that is known.
+    /// Creates a record from the high watermark `end` and the latest known leader epoch.
     #[must_use]
     pub fn new(key: PartitionKey, epoch: LeaderEpoch, end: Offset) -> ShownTo {
         ShownTo {
@@ -38,13 +39,13 @@ impl ShownTo {
         }
     }
 
-    /// Whose.
+    /// The topic id and partition index.
     #[must_use]
     pub fn key(&self) -> PartitionKey {
         PartitionKey { topic: TopicId(uuid::Uuid::from_bytes(self.topic)), index: self.partition.get() }
     }
 
-    /// The newest leader epoch that was known.
+    /// The latest leader epoch known when the record was written.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.get())

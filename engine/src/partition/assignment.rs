@@ -1,28 +1,28 @@
-//! Where a partition belongs, as the metadata of the cluster has it.
+//! A partition's assignment to this broker, taken from the cluster metadata.
 
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::config::TopicSettings;
 
-/// What this broker is to a partition.
+/// This broker's replication role for a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Role {
-    /// It has the only replica.
+    /// This broker has the only replica.
     #[default]
     Alone,
-    /// It leads, and others follow: readers see what all in-sync replicas have.
+    /// This broker is the leader and has followers. Consumers see only records that the whole ISR has.
     Leads,
-    /// It takes what the leader has, and nothing else.
+    /// This broker is a follower and appends only batches that the leader sends.
     Follows,
 }
 
-/// A partition as the cluster's metadata has it: on this node, on this core, with these settings.
+/// A partition that the cluster metadata assigns to this broker.
 #[derive(Clone, Debug)]
 pub struct HostedPartition {
-    /// Which partition.
+    /// The topic id and partition index.
     pub key: PartitionKey,
-    /// The core that owns it.
+    /// The core that owns the partition.
     pub core: CoreId,
-    /// The leader epoch under which this node leads it.
+    /// The partition's current leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The topic's settings.
     pub settings: TopicSettings,

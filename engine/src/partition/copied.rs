@@ -1,22 +1,22 @@
-//! What has come of a closed segment of the leader: not part of the log yet.
+//! Follower state for a closed segment that is being copied from the leader.
 
 use crate::base::{LeaderEpoch, PartitionKey};
 use crate::io::{BLOCK, Disk, FileName};
 use crate::log::{IndexTail, LeaderEpochs, ProducerTable, Segments};
 
-/// A segment on its way in.
+/// A partly received segment. It is not yet part of the partition's log.
 pub(crate) struct CopiedSegment<D: Disk> {
     pub(crate) key: PartitionKey,
-    /// Of the partition when it began: slot, generation and leader epoch.
+    /// The partition's slot, ownership generation and leader epoch when the transfer started.
     pub(crate) of: (u32, u32, LeaderEpoch),
-    /// Its `.log`, `.index`, `.timeindex` and `.txnindex`, under their names for now.
+    /// The `.log`, `.index`, `.timeindex` and `.txnindex` files, under temporary names.
     pub(crate) files: Vec<(FileName, D::File)>,
-    /// A log of this segment alone.
+    /// A segment list that contains only this segment.
     pub(crate) log: Segments,
-    /// Bytes of it behind those that are written, which are whole blocks.
+    /// Bytes received but not yet written. The file is written in whole blocks.
     pub(crate) pending: Vec<u8>,
     pub(crate) index: IndexTail,
-    /// As they are behind its last batch.
+    /// The producer state after the last received batch.
     pub(crate) producers: ProducerTable,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) batches: u64,
@@ -24,10 +24,10 @@ pub(crate) struct CopiedSegment<D: Disk> {
 }
 
 impl<D: Disk> CopiedSegment<D> {
-    /// Bytes that its `.log` has.
+    /// Returns the number of bytes written to the `.log` file.
     pub(crate) fn written(&self) -> u64 {
         let written = u64::from(self.log.active().bytes) - self.pending.len() as u64;
-        assert!(written.is_multiple_of(BLOCK as u64), "{}: {written} bytes are written", self.key);
+        assert!(written.is_multiple_of(BLOCK as u64), "{}: unaligned size {written}", self.key);
         written
     }
 }

@@ -1,25 +1,29 @@
-//! Where readers in sequence stopped: they go on there without the index. How fast they are, and who comes behind another.
+//! Tracks sequential reads of a partition's segments.
+//!
+//! A cursor lets the next fetch resume without an index lookup. Cursors also size the read-ahead, and detect data that
+//! is read more than once and is therefore worth caching.
 
 use std::time::Duration;
 
 use crate::base::{Instant, Offset};
 
-/// Places remembered per partition, so that readers in sequence skip the index.
+/// Maximum number of cursors per partition.
 const CURSORS: usize = 8;
 
-/// Who reads what was read from the disk longer ago than this is the first again.
+/// After this long without a disk read, earlier reads no longer make a read count as repeated.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
-/// What a reader takes in this time is read ahead of it: a busy disk may need as long.
+/// Read-ahead covers what the consumer fetches in this time, because a busy disk can take that long for one read.
 const AHEAD: Duration = Duration::from_millis(10);
 
-/// That is so many answers at most: more would take the pages of others.
+/// Maximum read-ahead, in fetch responses. More would evict the pages of other consumers.
 const AHEAD_ANSWERS_MAX: u128 = 4;
 
-/// Nothing is read ahead of one that stays away longer: its pages would be gone again, and the disk is the least that it waits for.
+/// A consumer that fetches less often than this gets no read-ahead. The pages would be evicted before its next fetch,
+/// and disk latency is a negligible part of its time.
 const AWAY_MAX: Duration = Duration::from_secs(2);
 
-/// A place where a reader stopped, and when.
+/// The position and time at which a read ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor {
     pub(crate) offset: Offset,
@@ -29,24 +33,24 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// How many answers to read ahead of a reader that came from here, and has its next one `now`. One that is far away gives the
-    /// disk a whole round trip for each.
+    /// Returns how many responses to read ahead for a consumer that resumes from this cursor at `now`. A consumer with
+    /// a long round trip needs fewer, because the disk has the whole round trip to read each one.
     pub(crate) fn answers_ahead(&self, now: Instant) -> u64 {
         match now.since(self.at) {
-            away if away > AWAY_MAX => 0,
-            away => AHEAD.as_nanos().div_ceil(away.as_nanos().max(1)).min(AHEAD_ANSWERS_MAX) as u64,
+            interval if interval > AWAY_MAX => 0,
+            interval => AHEAD.as_nanos().div_ceil(interval.as_nanos().max(1)).min(AHEAD_ANSWERS_MAX) as u64,
         }
     }
 }
 
-/// What is known of those who read a partition from the disk; nothing of the heap until somebody does.
+/// The recent disk reads of one partition. Allocates nothing until the first read.
 #[derive(Default, Debug)]
 pub(crate) struct Cursors {
-    /// Newest last.
+    /// Ordered from oldest to newest.
     places: Vec<Cursor>,
-    /// How far the first of them has come.
+    /// The highest offset that a recent read reached.
     furthest: Offset,
-    /// What the system's memory gave for this partition did not hold: it is not asked again.
+    /// Set when data from the OS page cache failed validation. Reads of this partition then bypass that cache.
     pub(crate) doubts_cache: bool,
 }
 
@@ -65,7 +69,7 @@ impl Cursors {
         self.places.push(cursor);
     }
 
-    /// Whether a reader has got beyond this offset of late.
+    /// Whether a recent read has already passed `offset`.
     pub(crate) fn is_read_again(&self, offset: Offset, now: Instant) -> bool {
         offset < self.furthest && self.places.last().is_some_and(|last| now.since(last.at) < FORGOTTEN_AFTER)
     }

@@ -1,27 +1,30 @@
-//! Where a partition begins and ends, seen by each who asks.
+//! The boundary offsets of a partition's log, and the order between them.
 //!
 //! ```text
 //!   log start ≤ last stable ≤ high watermark ≤ durable ≤ log end        written ≤ durable
 //! ```
 //!
-//! | end | everything below it |
+//! | Offset | Records below it |
 //! |---|---|
-//! | log start | is deleted |
-//! | written | lies in its segment, or in the open block that a checkpoint holds |
-//! | last stable | is read by who reads committed records: no open transaction begins there |
-//! | high watermark | is read: every in-sync replica has it as safe as the topic promises |
-//! | durable | is as safe here as the topic promises: flushed, or for a relaxed topic written |
-//! | log end | has an offset |
+//! | log start | are deleted |
+//! | written | are in a segment file, or in the partial last block that a checkpoint stores |
+//! | last stable | are visible to `read_committed` consumers |
+//! | high watermark | are durable on every in-sync replica and visible to consumers |
+//! | durable | meet the topic's durability mode on this broker: flushed, or written for a relaxed topic |
+//! | log end | have been assigned offsets |
 //!
-//! Where this broker has the only replica the high watermark follows what is durable; else the leader says how far all are. The last
-//! stable offset is the high watermark, or where the first transaction begins that is open or whose marker is not below that.
+//! With a single replica, the high watermark follows the durable offset. Otherwise the leader derives it from the
+//! progress of the ISR. The last stable offset is the lower of the high watermark and the start of the earliest
+//! undecided transaction. A transaction is undecided until its marker is below the high watermark.
 
 use std::fmt;
 
 use crate::base::{Bug, Offset, planted};
 
-/// The ends of one partition. Each only rises, except where a start begins anew ([`Ends::restart`]). After whatever raises the high
-/// watermark [`Ends::settle`] says how far transactions let readers go.
+/// The boundary offsets of one partition.
+///
+/// Offsets only advance, except in [`LogOffsets::reset_to`] and [`LogOffsets::reset_high_watermark`]. Call
+/// [`LogOffsets::update_last_stable`] after advancing the high watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Ends {
     log_start: Offset,
@@ -33,9 +36,9 @@ pub(crate) struct Ends {
 }
 
 impl Ends {
-    /// Of a log from `log_start` to `end`, all of which is in its segments.
+    /// Creates the offsets of a log whose records, from `log_start` to `end`, are all in segments.
     pub(crate) fn of_stored(log_start: Offset, end: Offset) -> Ends {
-        let ends = Ends {
+        let offsets = Ends {
             log_start,
             last_stable: end,
             high_watermark: end,
@@ -43,26 +46,26 @@ impl Ends {
             written: end,
             log_end: end,
         };
-        ends.check();
-        ends
+        offsets.check();
+        offsets
     }
 
-    /// First offset kept.
+    /// The first retained offset.
     pub(crate) fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// What readers of committed records see is below.
+    /// The exclusive upper bound for `read_committed` consumers.
     pub(crate) fn last_stable(&self) -> Offset {
         self.last_stable
     }
 
-    /// What consumers see is below.
+    /// The exclusive upper bound for consumers.
     pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// What is as safe here as promised is below.
+    /// The offset below which records meet the topic's durability mode on this broker.
     pub(crate) fn durable(&self) -> Offset {
         self.durable
     }
@@ -72,19 +75,19 @@ impl Ends {
         self.log_end
     }
 
-    /// Records up to `end` were appended.
+    /// Advances the log end offset after an append.
     pub(crate) fn append_to(&mut self, end: Offset) {
         self.log_end = end;
         self.check();
     }
 
-    /// Records up to `end` are durable.
+    /// Marks the records below `end` as durable.
     pub(crate) fn make_durable_to(&mut self, end: Offset) {
         self.durable = end;
         self.check();
     }
 
-    /// Every in-sync replica has what is below: as far as it is durable here, readers see it. True if they see more than before.
+    /// Advances the high watermark to `end`, capped at the durable offset. Returns whether it moved.
     pub(crate) fn show_to(&mut self, end: Offset) -> bool {
         let before = self.high_watermark;
         self.high_watermark = before.max(end.min(self.durable));
@@ -92,7 +95,7 @@ impl Ends {
         self.high_watermark > before
     }
 
-    /// The first transaction that is open, or whose end is not shown yet, begins there.
+    /// Recomputes the last stable offset. `undecided` is the first offset of the earliest undecided transaction.
     pub(crate) fn settle(&mut self, undecided: Option<Offset>) {
         let undecided = undecided.filter(|_| !planted(Bug::ReadOpenTransactions));
         let stable = undecided.map_or(self.high_watermark, |first| first.min(self.high_watermark));
@@ -100,34 +103,35 @@ impl Ends {
         self.check();
     }
 
-    /// Nobody knows any more how far the other replicas are.
+    /// Moves the high watermark and last stable offset back to the log start, for use when the progress of the other
+    /// replicas is unknown.
     pub(crate) fn hide(&mut self) {
         (self.high_watermark, self.last_stable) = (self.log_start, self.log_start);
         self.check();
     }
 
-    /// Records up to `end` are in their segment.
+    /// Marks the records below `end` as written to segments.
     pub(crate) fn write_to(&mut self, end: Offset) {
         self.written = end;
         self.check();
     }
 
-    /// What is below may be removed. Two raises may be on their way at once; the log start never goes back.
+    /// Advances the log start offset. A lower value is ignored, because two updates can be in flight at once.
     pub(crate) fn raise_log_start(&mut self, to: Offset) {
         let before = if planted(Bug::LogStartGoesBack) { Offset::ZERO } else { self.log_start };
         self.log_start = before.max(to);
-        // What is deleted was seen, whoever has told that it was.
+        // Only committed records are deleted, so the log start is a lower bound for the high watermark.
         self.high_watermark = self.high_watermark.max(self.log_start);
         self.last_stable = self.last_stable.max(self.log_start);
         self.check();
     }
 
-    /// Nothing of the log is left, and it goes on at `start`.
+    /// Resets all offsets for an empty log that continues at `start`.
     pub(crate) fn restart(&mut self, start: Offset) {
         *self = Ends::of_stored(start, start);
     }
 
-    /// The order that always holds.
+    /// Asserts the order given in the module documentation.
     fn check(&self) {
         let Ends { log_start, last_stable, high_watermark, durable, written, log_end } = *self;
         let ordered = log_start <= last_stable
@@ -155,36 +159,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ends_follow_each_other() {
-        let mut ends = Ends::of_stored(Offset(2), Offset(5));
-        ends.append_to(Offset(9));
+    fn offsets_advance_in_order() {
+        let mut offsets = Ends::of_stored(Offset(2), Offset(5));
+        offsets.append_to(Offset(9));
         assert_eq!(
-            (ends.high_watermark(), ends.durable(), ends.log_end()),
+            (offsets.high_watermark(), offsets.durable(), offsets.log_end()),
             (Offset(5), Offset(5), Offset(9))
         );
-        ends.make_durable_to(Offset(7));
-        assert_eq!((ends.durable(), ends.high_watermark()), (Offset(7), Offset(5)));
-        assert!(ends.show_to(Offset(6)) && !ends.show_to(Offset(3)));
-        assert_eq!((ends.last_stable(), ends.high_watermark()), (Offset(5), Offset(6)));
-        ends.settle(Some(Offset(8)));
-        assert_eq!(ends.last_stable(), Offset(6), "what is open begins behind all that is shown");
-        assert!(ends.show_to(Offset(9)), "as far as it is durable");
-        assert_eq!(ends.high_watermark(), Offset(7));
-        ends.write_to(Offset(6));
-        ends.raise_log_start(Offset(7));
-        ends.raise_log_start(Offset(3));
-        assert_eq!(ends.log_start(), Offset(7), "it never goes back");
-        ends.restart(Offset(20));
-        assert_eq!((ends.log_start(), ends.log_end()), (Offset(20), Offset(20)));
-        let mut ends = Ends::of_stored(Offset(2), Offset(9));
-        ends.hide();
-        assert_eq!(ends.high_watermark(), Offset(2));
-        ends.raise_log_start(Offset(4));
-        assert_eq!(ends.high_watermark(), Offset(4), "what is deleted was seen");
-        ends.show_to(Offset(9));
+        offsets.make_durable_to(Offset(7));
+        assert_eq!((offsets.durable(), offsets.high_watermark()), (Offset(7), Offset(5)));
+        assert!(offsets.show_to(Offset(6)) && !offsets.show_to(Offset(3)));
+        assert_eq!((offsets.last_stable(), offsets.high_watermark()), (Offset(5), Offset(6)));
+        offsets.settle(Some(Offset(8)));
+        assert_eq!(offsets.last_stable(), Offset(6), "the transaction starts above the high watermark");
+        assert!(offsets.show_to(Offset(9)), "capped at the durable offset");
+        assert_eq!(offsets.high_watermark(), Offset(7));
+        offsets.write_to(Offset(6));
+        offsets.raise_log_start(Offset(7));
+        offsets.raise_log_start(Offset(3));
+        assert_eq!(offsets.log_start(), Offset(7), "the log start must not decrease");
+        offsets.restart(Offset(20));
+        assert_eq!((offsets.log_start(), offsets.log_end()), (Offset(20), Offset(20)));
+        let mut offsets = Ends::of_stored(Offset(2), Offset(9));
+        offsets.hide();
+        assert_eq!(offsets.high_watermark(), Offset(2));
+        offsets.raise_log_start(Offset(4));
+        assert_eq!(offsets.high_watermark(), Offset(4), "deleted records were committed");
+        offsets.show_to(Offset(9));
         for (undecided, stable) in [(Some(5), 5), (Some(3), 4), (None, 9)] {
-            ends.settle(undecided.map(Offset));
-            assert_eq!(ends.last_stable(), Offset(stable));
+            offsets.settle(undecided.map(Offset));
+            assert_eq!(offsets.last_stable(), Offset(stable));
         }
     }
 

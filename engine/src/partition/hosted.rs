@@ -1,4 +1,4 @@
-//! One partition on its core.
+//! The in-memory state of one partition replica.
 
 use std::rc::{Rc, Weak};
 
@@ -22,96 +22,100 @@ use crate::log::segments::{AppendPlan, Place, PlaceError, RollLimits};
 use crate::log::{Damages, LeaderEpochs, ProducerTable, Segments};
 use crate::record::{BatchHeader, EndMarker};
 
-/// A partition's log and everything that decides about it.
+/// A partition replica on the core that owns it: its log, producer state and background work.
 pub(crate) struct Partition<D: Disk> {
     pub(crate) key: PartitionKey,
+    /// The ownership generation. See [`PartitionState::generation`].
     pub(crate) generation: u32,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) role: Role,
-    /// Where its log ended when this broker began to lead it: readers may have seen all below, by an earlier leader.
+    /// The log end offset when this broker became leader. An earlier leader may have exposed every record below it.
     pub(crate) led_from: Offset,
     pub(crate) settings: Rc<TopicSettings>,
     pub(crate) ends: Ends,
-    /// Segments up to the log's end: where the next batch goes.
+    /// The segments up to the log end offset, including unwritten batches. Determines where the next batch goes.
     pub(crate) head: Segments,
-    /// Segments up to the written end: what reads, retention and checkpoints go by.
+    /// The segments up to the written offset. Used by reads, retention and checkpoints.
     pub(crate) written: Segments,
     pub(crate) segment: SegmentWriter<D>,
     pub(crate) tail: Tail<D::Chunk>,
-    /// Empty where no other broker has a replica.
+    /// Batches that are not yet durable, kept for replication. Empty if this broker has the only replica.
     pub(crate) in_flight: InFlight<D::Chunk>,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) producers: ProducerTable,
-    /// Which of its closed segments hold the ends of transactions that were aborted.
+    /// The closed segments that contain abort markers.
     pub(crate) aborted: AbortedIndexes,
     pub(crate) cursors: Cursors,
-    /// Bytes and records appended since it was opened.
+    /// The bytes and records appended since the partition was opened.
     pub(crate) taken: (u64, u64),
-    /// The last journal frame that tells where its log ends.
+    /// The sequence number of the last journal frame that records this partition's log end offset.
     pub(crate) told_in: u64,
-    /// Records of a relaxed topic since the last append that asked for a flush.
+    /// For a relaxed topic, the number of records appended since the last append that required a flush.
     pub(crate) relaxed_records: u64,
-    /// Its high watermark or log start rose, and nobody was told yet.
+    /// The high watermark or log start offset has advanced, and the change has not been reported yet.
     pub(crate) is_changed: bool,
-    /// What an earlier life has shown of it, where others have replicas.
+    /// The high watermark that an earlier incarnation of the broker persisted. Only for replicated partitions.
     pub(crate) shown_before: Shown,
-    /// What the journal has of what is shown.
+    /// The high watermark most recently written to the journal.
     pub(crate) shown_in_journal: Shown,
-    /// That may be less than there is to say.
+    /// The high watermark may have advanced beyond `journaled_hw`.
     pub(crate) shows_more: bool,
-    /// Its last write to a segment failed: appends are refused until a later try succeeds.
+    /// The last segment write failed. Appends are rejected until a retry succeeds.
     pub(crate) offline: bool,
-    /// A flush of its segment failed: what was written since the last good one is written again.
+    /// A segment flush failed. Data written since the last successful flush must be rewritten.
     pub(crate) suspect: bool,
-    /// How often that happened.
+    /// The number of failed segment flushes.
     pub(crate) doubts: u64,
-    /// The disk gave back something else than what was written before such a flush: only the journal has
-    /// it still, and a restart brings it back from there.
+    /// After a failed flush, the data read back differed from the data written. Only the journal still has those
+    /// records, and a restart restores them from it.
     pub(crate) dropped: bool,
-    /// Damage was found in its journal: it is read and never appended to.
+    /// Recovery found journal corruption that affects this partition. Reads are served and appends are rejected.
     pub(crate) fenced: bool,
-    /// A lane writes it now.
+    /// A worker is writing this partition's segment.
     pub(crate) writing: bool,
-    /// Whether somebody wants it to stand still.
     pub(crate) rest: Rest,
-    /// Bytes of the largest batch that came and could have been an extent: segments are made ready for such. 0 is
-    /// none.
+    /// The size in bytes of the largest batch that was eligible to be an extent, or 0 if there was none. Segments are
+    /// preallocated to fit batches of this size.
     pub(crate) extents: u32,
     pub(crate) share: Share,
+    /// The partition is in the queue of partitions with unwritten batches.
     pub(crate) dirty: bool,
+    /// The partition is in the queue of partitions to write as soon as a worker is free.
     pub(crate) ripe: bool,
-    /// Files that a crash left below its first segment are gone.
+    /// Files that a crash left below the first segment have been deleted.
     pub(crate) swept: bool,
-    /// What does not hold of its segments.
+    /// The known corrupt ranges of the segments.
     pub(crate) damages: Damages,
-    /// Reads because of others that failed.
+    /// Limits the extra reads that follow a read error.
     pub(crate) probes: Probes,
-    /// Offsets may be missing from its segments: it is compacted, or once was.
+    /// The segments may have offset gaps, because the topic is or was compacted.
     pub(crate) gaps: bool,
-    /// Everything below was in a round of compaction.
+    /// Records below this offset have been through compaction at least once.
     pub(crate) cleaned: Offset,
     pub(crate) tombstones: TombstoneGuard,
-    /// Retention or compaction is at work on its closed segments: one at a time.
+    /// Gives one task, such as retention or compaction, exclusive use of the closed segments.
     pub(crate) tended: bool,
-    /// Changes when compaction begins and ends to put files in the place of others: what was read of a
-    /// closed segment across a change does not count.
+    /// Changes when compaction starts or finishes replacing segment files. A read of a closed segment must be discarded
+    /// if the revision changed while it ran.
     pub(crate) revision: u64,
     pub(crate) swap: SwapState,
-    /// Compaction failed, and tries again then.
+    /// The time at which a failed compaction is retried.
     pub(crate) unclean_until: Option<Instant>,
     pub(crate) captured: Captured,
 }
 
-/// Which checkpoints of this life hold which of a partition's segments as closed: the two that were captured last,
-/// newest first. Each is a generation, once that stands, and the base of the segment that was open.
+/// Tracks which segments the last two checkpoints of this incarnation list as closed.
+///
+/// Each entry, newest first, has the generation that the checkpoint gets once it is durable, and the base offset of the
+/// segment that was active at its capture.
 #[derive(Clone, Copy)]
 pub(crate) struct Captured([(u64, Offset); 2]);
 
 impl Captured {
-    /// None of this life: of the two that a start finds one may say less than the other.
+    /// The initial state. The checkpoints found at startup do not count, because one may cover less than the other.
     const NONE: Captured = Captured([(0, Offset::ZERO); 2]);
 
-    /// A checkpoint of this generation is being captured; after one that failed, again.
+    /// Records the capture of a checkpoint. A retry after a failure has the same generation and replaces the entry.
     pub(crate) fn note(&mut self, generation: u64, active: Offset) {
         if self.0[0].0 != generation {
             self.0[1] = self.0[0];
@@ -119,14 +123,15 @@ impl Captured {
         self.0[0] = (generation, active);
     }
 
-    /// Whether both checkpoints hold everything below `end` as closed, where `standing` is the newer one.
-    pub(crate) fn is_closed_in_both(&self, end: Offset, standing: u64) -> bool {
+    /// Whether both checkpoints on disk list all segments below `end` as closed. `durable_generation` is the generation
+    /// of the newer checkpoint.
+    pub(crate) fn is_closed_in_both(&self, end: Offset, durable_generation: u64) -> bool {
         let (generation, active) = self.0[1];
-        generation < standing && active >= end
+        generation < durable_generation && active >= end
     }
 }
 
-/// The settings that came last: partitions of one topic come one after the other and share them.
+/// Caches the last topic settings seen. A topic's partitions arrive consecutively, so they share one allocation.
 #[derive(Default)]
 pub(crate) struct SharedSettings(Option<Rc<TopicSettings>>);
 
@@ -139,32 +144,32 @@ impl SharedSettings {
     }
 }
 
-/// Whether somebody wants a partition to stand still, to cut its log or to bring it to another core.
+/// The progress of quiescing a partition, which precedes a truncation or a move to another core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Rest {
-    /// Nobody does.
+    /// The partition operates normally.
     #[default]
     None,
-    /// Somebody waits for who is at work on its closed segments: compaction gives way.
+    /// A quiesce is waiting for the task that holds the closed segments. Compaction yields to it.
     Wanted,
-    /// It takes no appends, and its log start stays: who comes waits.
+    /// Appends and changes of the log start offset wait until the partition resumes.
     Begun {
-        /// Since then.
+        /// When the partition was quiesced.
         since: Instant,
-        /// Another core was to have it, and does not get it now.
+        /// The move to another core was cancelled, so the partition remains on this one.
         stays: bool,
     },
 }
 
-/// Whether files of closed segments change their names.
+/// The progress of renaming files to replace closed segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum SwapState {
-    /// Every file is the one that its segment says.
+    /// The files on disk match the segment list.
     #[default]
     Settled,
-    /// They do, for a moment: readers wait.
+    /// Files are being renamed. Reads wait briefly.
     UnderWay,
-    /// A name could not be changed: until it is, readers are told that the disk fails.
+    /// A rename failed. Reads return a storage error until a retry succeeds.
     Stuck,
 }
 
@@ -248,9 +253,9 @@ impl<D: Disk> Partition<D> {
         partition
     }
 
-    /// The same partition, of which another state is known: its log was cut. Nothing that was read of it before counts.
+    /// Rebuilds the partition from a new `state`, as after a truncation. The new revision invalidates reads in flight.
     pub(crate) fn renewed(&self, state: PartitionState) -> Self {
-        let mut renewed = Partition {
+        let mut rebuilt = Partition {
             role: self.role,
             led_from: self.led_from,
             taken: self.taken,
@@ -272,20 +277,20 @@ impl<D: Disk> Partition<D> {
             ..Partition::new(self.leader_epoch, self.settings.clone(), state)
         };
         if self.role != Role::Alone {
-            renewed.hide();
-            renewed.show_to(self.ends.high_watermark());
+            rebuilt.hide();
+            rebuilt.show_to(self.ends.high_watermark());
         }
-        renewed
+        rebuilt
     }
 
-    /// Recovery has put everything into its segments: appends go on where those end.
+    /// Prepares for appends after recovery has written all records to the segments.
     pub(crate) fn begin(&mut self) {
         self.head = self.written.clone();
         self.tombstones = TombstoneGuard::new(self.log_end());
         self.check();
     }
 
-    /// The state that its segment files and the open block vouch for, to be checkpointed.
+    /// Returns the state to checkpoint. It covers only the records in the segment files and the partial last block.
     pub(crate) fn to_state(&self) -> PartitionState {
         self.check();
         let end = self.written.end();
@@ -307,8 +312,8 @@ impl<D: Disk> Partition<D> {
         PartitionState {
             key: self.key,
             generation: self.generation,
-            // One that clients raised above the written end is in a frame behind those of the records that
-            // it hides, and no checkpoint covers it before them.
+            // DeleteRecords can raise the log start above the written offset. Capping it loses nothing: its journal
+            // entry follows those of the deleted records, so no checkpoint covers it before they are written.
             log_start: self.ends.log_start().min(end),
             segments: self.written.clone(),
             open,
@@ -324,7 +329,7 @@ impl<D: Disk> Partition<D> {
         }
     }
 
-    /// Acts on changed settings from now on.
+    /// Applies changed topic settings.
     pub(crate) fn follow(&mut self, settings: Rc<TopicSettings>) {
         self.gaps |= takes_records_out(&settings);
         self.settings = settings;
@@ -345,7 +350,7 @@ impl<D: Disk> Partition<D> {
         }
     }
 
-    /// Where a batch goes.
+    /// Chooses the segment and position for a batch, without changing any state.
     pub(crate) fn plan(
         &self,
         bytes: usize,
@@ -355,26 +360,27 @@ impl<D: Disk> Partition<D> {
         self.head.plan(header, bytes, now, &self.roll_limits())
     }
 
-    /// Whether a batch of `records` more must be flushed before its acknowledgement.
+    /// Whether appending `records` more records requires a flush before the acknowledgement.
     pub(crate) fn needs_flush(&self, records: u64) -> bool {
         !self.settings.is_relaxed() || self.relaxed_records + records >= self.settings.flush_messages
     }
 
-    /// Whether it is quarantined until a leader says where its log ends. Its files may hold records that recovery lost track of, so
-    /// they must not be trimmed or deleted.
+    /// Whether this follower is quarantined until a leader determines its log end. Its files may hold records that
+    /// recovery lost track of, so they must not be trimmed or deleted.
     pub(crate) fn is_quarantined_follower(&self) -> bool {
         self.fenced && self.role == Role::Follows
     }
 
-    /// Whether it is damaged, fenced or offline.
+    /// Whether the partition is quarantined, is offline or has corrupt segments.
     pub(crate) fn is_flawed(&self) -> bool {
         self.fenced || self.offline || !self.damages.is_empty()
     }
 
-    /// A batch is in the open frame at `place`; `header` is stamped. `end` is what it says if it ends a transaction.
+    /// Updates the log state for a batch that was added to the open journal frame. `header` already has its offset and
+    /// leader epoch. `marker` is set if the batch is a transaction marker.
     pub(crate) fn appended(
         &mut self,
-        (header, end): (&BatchHeader, Option<EndMarker>),
+        (header, marker): (&BatchHeader, Option<EndMarker>),
         place: &BatchPlace,
         flush: bool,
         now: Now,
@@ -385,7 +391,7 @@ impl<D: Disk> Partition<D> {
         assert!(applied.is_ok(), "{}: {applied:?}", self.key);
         self.ends.append_to(self.head.end());
         if self.role != Role::Follows || !planted(Bug::FollowWithoutProducers) {
-            self.producers.apply_with(header, end);
+            self.producers.apply_with(header, marker);
         }
         self.epochs.assign(place.leader_epoch, place.base_offset);
         if header.is_compacted() {
@@ -395,9 +401,9 @@ impl<D: Disk> Partition<D> {
             if flush { 0 } else { self.relaxed_records + u64::from(header.record_count().unsigned_abs()) };
     }
 
-    /// A batch is durable: it becomes visible, unless other replicas have to have it too.
+    /// Moves a batch that became durable into the tail. With a single replica, this also advances the high watermark.
     pub(crate) fn show(&mut self, batch: TailBatch<D::Chunk>) {
-        assert!(batch.base_offset == self.ends.durable(), "{}: no gap becomes visible", self.key);
+        assert!(batch.base_offset == self.ends.durable(), "{}: gap before a durable batch", self.key);
         self.ends.make_durable_to(batch.last_offset.plus(1));
         self.in_flight.landed(batch.last_offset.plus(1));
         if self.role == Role::Alone {
@@ -406,62 +412,65 @@ impl<D: Disk> Partition<D> {
         self.tail.push(batch);
     }
 
-    /// What a start shall know: the high watermark, or what an earlier life has shown while that is more.
+    /// Returns the high watermark to persist: the current one, or the recovered one while that is higher.
     pub(crate) fn shown(&self) -> Shown {
         // A high watermark at the log start adds nothing, and after an unclean election the log start can move back.
         let end = Some(self.ends.high_watermark()).filter(|end| *end > self.ends.log_start());
-        let now = Shown { epoch: self.leader_epoch, end: end.unwrap_or(Offset::ZERO) };
-        let before = self.shown_before.within(&self.epochs, self.log_end());
-        // Where this broker has the only replica the end of the log says as much.
-        if self.role == Role::Alone || now.end < before { self.shown_before } else { now }
+        let current = Shown { epoch: self.leader_epoch, end: end.unwrap_or(Offset::ZERO) };
+        let recovered = self.shown_before.within(&self.epochs, self.log_end());
+        // With a single replica, the log end offset implies the high watermark.
+        if self.role == Role::Alone || current.end < recovered { self.shown_before } else { current }
     }
 
-    /// The same for the disk; `None` if there is nothing to say.
+    /// Returns the on-disk form of [`Self::hw_to_persist`], or `None` if there is nothing to persist.
     pub(crate) fn shown_to(&self) -> Option<ShownTo> {
         let Shown { epoch, end } = self.shown();
         (end > Offset::ZERO).then(|| ShownTo::new(self.key, epoch, end))
     }
 
-    /// A start finds that.
-    pub(crate) fn recall_shown(&mut self, found: &ShownTo) {
-        self.shown_before = self.shown_before.max(Shown { epoch: found.epoch(), end: found.end() });
+    /// Applies a persisted high watermark that recovery found. The most recent one wins.
+    pub(crate) fn recall_shown(&mut self, entry: &ShownTo) {
+        self.shown_before = self.shown_before.max(Shown { epoch: entry.epoch(), end: entry.end() });
         self.shown_in_journal = self.shown_before;
     }
 
-    /// It leads from now on: readers see what they saw before.
+    /// Restores the recovered high watermark on becoming leader, so that consumers see what they saw before the
+    /// restart.
     pub(crate) fn show_again(&mut self) {
-        let before = self.shown_before.within(&self.epochs, self.log_end());
-        self.show_to(before);
+        let recovered = self.shown_before.within(&self.epochs, self.log_end());
+        self.show_to(recovered);
     }
 
-    /// An unclean election under this epoch: what was shown before may be gone.
+    /// Discards a recovered high watermark that predates the unclean election at epoch `unclean`. The election may have
+    /// lost records below it.
     pub(crate) fn forget_shown(&mut self, unclean: LeaderEpoch) {
         if self.shown_before.epoch < unclean {
             self.shown_before = Shown::default();
         }
     }
 
-    /// Every in-sync replica has what is below `to`. True if readers see more than before.
+    /// Advances the high watermark towards `to` and updates the last stable offset. Returns whether the high watermark
+    /// moved.
     pub(crate) fn show_to(&mut self, to: Offset) -> bool {
-        let is_more = self.ends.show_to(to);
+        let advanced = self.ends.show_to(to);
         self.settle();
-        is_more
+        advanced
     }
 
-    /// Nobody knows any more how far other replicas are.
+    /// Moves the high watermark back to the log start, for use when the progress of the other replicas is unknown.
     pub(crate) fn hide(&mut self) {
         self.producers.unsettle();
         self.ends.hide();
     }
 
-    /// Who reads committed records gets on as far as transactions let him.
     fn settle(&mut self) {
         let undecided = self.producers.settle(self.ends.high_watermark(), self.written.end());
         self.ends.settle(undecided);
     }
 
-    /// Drops cached aborts whose segment has lost its transaction index to compaction. Their records are gone and their markers
-    /// will follow. A consumer that is sent an abort without its marker skips the producer's committed records too.
+    /// Drops cached aborts whose segment has lost its transaction index to compaction. Their records are gone and their
+    /// markers will follow. A consumer that is sent an abort without its marker skips the producer's committed records
+    /// too.
     pub(crate) fn forget_compacted_aborts(&mut self) {
         if planted(Bug::RememberCompactedAborts) {
             return;
@@ -473,7 +482,7 @@ impl<D: Disk> Partition<D> {
         });
     }
 
-    /// Its active segment is at its end on the disk, and another one begins at `next`.
+    /// Starts a new active segment at `next`. The current one must be completely written.
     pub(crate) fn leave_segment(&mut self, next: Offset) {
         let index = &self.segment.index;
         if !planted(Bug::ForgetAborted) {
@@ -482,27 +491,26 @@ impl<D: Disk> Partition<D> {
         self.segment = SegmentWriter::new(next);
     }
 
-    /// Whether it stands still.
     pub(crate) fn rests(&self) -> bool {
         matches!(self.rest, Rest::Begun { .. })
     }
 
-    /// A flush of its segment failed.
+    /// Records a failed flush of the active segment.
     pub(crate) fn suspect(&mut self) {
         self.suspect = true;
         self.doubts += 1;
     }
 
-    /// Whether a checkpoint that holds every frame up to `included` must wait for it.
+    /// Whether a checkpoint that covers the journal frames up to `included` must wait for this partition to be written.
     pub(crate) fn is_behind(&self, included: u64) -> bool {
         self.suspect || self.tail.oldest_unwritten().is_some_and(|oldest| oldest <= included)
     }
 
-    /// What must always hold of it.
+    /// Asserts the partition's invariants.
     pub(crate) fn check(&self) {
         assert!(
             self.ends.log_end() == self.head.end(),
-            "{}: {}, and its head ends at {}",
+            "{}: {}, but the segment list ends at {}",
             self.key,
             self.ends,
             self.head.end()
@@ -512,7 +520,7 @@ impl<D: Disk> Partition<D> {
     }
 }
 
-/// Whether cleaning under these settings leaves gaps between offsets.
+/// Whether the cleanup policy leaves gaps between offsets.
 fn takes_records_out(settings: &TopicSettings) -> bool {
     settings.cleanup.compacts()
 }

@@ -1,4 +1,4 @@
-//! Batches of one partition on their way to the disk: replicas on other brokers may have them meanwhile, and nobody else.
+//! Batches whose journal write is in flight. They may already be sent to followers, but not to consumers.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use crate::base::Offset;
 use crate::io::Slice;
 
-/// One batch that is not durable here yet.
+/// A batch that is not yet durable on this broker.
 pub(crate) struct Flying<C> {
     pub(crate) base_offset: Offset,
     pub(crate) last_offset: Offset,
@@ -15,7 +15,7 @@ pub(crate) struct Flying<C> {
     pub(crate) slices: SmallVec<[Slice<C>; 2]>,
 }
 
-/// Those batches, in the order of their offsets and without a gap: the first begins where the log is durable.
+/// A partition's in-flight batches. They are contiguous and start at the durable offset.
 pub(crate) struct InFlight<C>(VecDeque<Flying<C>>);
 
 impl<C> InFlight<C> {
@@ -23,27 +23,29 @@ impl<C> InFlight<C> {
         InFlight(VecDeque::new())
     }
 
-    /// The offset behind the last of them; none where there is none.
+    /// Returns the offset after the last batch, or `None` if no batch is in flight.
     pub(crate) fn end(&self) -> Option<Offset> {
         self.0.back().map(|batch| batch.last_offset.plus(1))
     }
 
-    /// A batch leaves for the disk, of a log that is durable up to `durable`. One that does not follow the others is left out, and
-    /// all behind it until it is durable: nobody said that those before it would be asked for.
+    /// Adds a batch whose write is starting. `durable` is the log's durable offset.
+    ///
+    /// Earlier batches may have been submitted without being tracked. A batch that would leave a gap is ignored, and so
+    /// are its successors until it is durable.
     pub(crate) fn push(&mut self, durable: Offset, batch: Flying<C>) {
         if batch.base_offset == self.end().unwrap_or(durable) {
             self.0.push_back(batch);
         }
     }
 
-    /// The log is durable up to `end`.
+    /// Removes the batches below `end`, the new durable offset.
     pub(crate) fn landed(&mut self, end: Offset) {
         while self.0.front().is_some_and(|batch| batch.last_offset < end) {
             self.0.pop_front();
         }
     }
 
-    /// The batches from the one that holds `offset` on.
+    /// Iterates over the batches, starting with the one that contains `offset`.
     pub(crate) fn from(&self, offset: Offset) -> impl Iterator<Item = &Flying<C>> {
         self.0.range(self.0.partition_point(|batch| batch.last_offset < offset)..)
     }
@@ -58,19 +60,19 @@ mod tests {
     }
 
     #[test]
-    fn batches_in_flight_follow_each_other_until_they_land() {
-        let mut flying = InFlight::new();
-        flying.push(Offset(5), batch(7, 8));
-        assert_eq!(flying.end(), None, "what is between is not known");
-        flying.push(Offset(5), batch(5, 6));
-        flying.push(Offset(5), batch(7, 9));
-        assert_eq!(flying.end(), Some(Offset(10)));
+    fn batches_stay_contiguous_until_durable() {
+        let mut batches = InFlight::new();
+        batches.push(Offset(5), batch(7, 8));
+        assert_eq!(batches.end(), None, "a batch after a gap must be ignored");
+        batches.push(Offset(5), batch(5, 6));
+        batches.push(Offset(5), batch(7, 9));
+        assert_eq!(batches.end(), Some(Offset(10)));
         let from =
-            |flying: &InFlight<_>, at| flying.from(Offset(at)).map(|b| b.base_offset.0).collect::<Vec<_>>();
-        assert_eq!((from(&flying, 5), from(&flying, 8), from(&flying, 10)), (vec![5, 7], vec![7], vec![]));
-        flying.landed(Offset(7));
-        assert_eq!(from(&flying, 7), [7]);
-        flying.landed(Offset(10));
-        assert_eq!(flying.end(), None);
+            |batches: &InFlight<_>, at| batches.from(Offset(at)).map(|b| b.base_offset.0).collect::<Vec<_>>();
+        assert_eq!((from(&batches, 5), from(&batches, 8), from(&batches, 10)), (vec![5, 7], vec![7], vec![]));
+        batches.landed(Offset(7));
+        assert_eq!(from(&batches, 7), [7]);
+        batches.landed(Offset(10));
+        assert_eq!(batches.end(), None);
     }
 }

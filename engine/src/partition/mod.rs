@@ -1,24 +1,24 @@
-//! One partition as its core has it: where its log begins and ends, what is in memory of it, and what is written of it next.
+//! The state of one partition replica: its offsets, its batches in memory and its next segment write.
 //!
-//! State and plans only. What needs the disk is done with them by [`crate::shard`].
+//! This module only holds state and makes plans. [`crate::shard`] performs the I/O.
 //!
-//! | file | decides |
+//! | File | Contents |
 //! |---|---|
-//! | `assignment` | to which core a partition belongs, and under which settings |
-//! | `ends` | the order of its ends, from log start to log end |
-//! | `hosted` | what an append, a commit and a flush change |
-//! | `stored` | what outlives the broker of it, beside its records |
-//! | `shown` | up to where readers saw it before a start |
-//! | `share` | how many bytes it usually has in a commit |
-//! | `tail` | its newest records in memory, and when they may go |
-//! | `in_flight` | those on their way to the disk, for replicas on other brokers |
-//! | `segment_file` | the names of a segment's files, and what holds them open |
-//! | `segment_writer` | its active segment as far as it is written |
-//! | `next_write` | what is written next, and what that changes |
-//! | `copied` | what has come of a closed segment of its leader |
+//! | `assignment` | the partition's core, role and settings |
+//! | `log_offsets` | log start, last stable offset, high watermark and log end |
+//! | `hosted` | the `Partition` type, and how appends, commits and flushes change it |
+//! | `stored` | the state that checkpoints persist |
+//! | `high_watermark` | how much of a persisted high watermark is valid after a restart |
+//! | `commit_share` | an estimate of the partition's bytes per journal commit |
+//! | `tail` | the newest durable batches in memory, and their eviction |
+//! | `in_flight` | batches that are not yet durable, kept for replication |
+//! | `segment_file` | keys and handles of segment files |
+//! | `segment_writer` | the write state of the active segment |
+//! | `next_write` | planning the next segment write and applying its result |
+//! | `incoming_segment` | a closed segment that is being copied from the leader |
 //! | `tombstones` | which tombstones and transaction markers other replicas still need |
-//! | `cursors` | where readers in sequence stopped, how fast they are, and who comes behind another |
-//! | `probes` | how often a disk that fails is asked again |
+//! | `cursors` | positions of sequential reads, and read-ahead sizing |
+//! | `probes` | the rate limit for extra reads after a read error |
 
 pub(crate) mod assignment;
 pub(crate) mod copied;

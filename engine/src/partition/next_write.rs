@@ -1,4 +1,4 @@
-//! What is written next of a partition, and what has been.
+//! Plans a partition's next segment write and applies its result.
 
 use std::ops::Deref;
 
@@ -13,58 +13,59 @@ use crate::log::names::SegmentFile;
 use crate::log::segments::Place;
 use crate::record::BatchHeader;
 
-/// Batches gathered in one go stay below this many bytes, unless one alone is larger.
+/// Maximum bytes gathered for one write. A single larger batch is written on its own.
 const GATHER_BYTES: usize = IO_BYTES_MAX * 4;
 
-/// A growing segment gets no blocks ahead before it has this size, in bytes …
+/// A segment without extents is not preallocated until it reaches this size, in bytes.
 const ALLOCATE_FROM: u64 = 64 * 1024;
 
-/// … and then as much again as it has, at least this …
+/// Minimum preallocation step, in bytes. Between the minimum and the maximum, each step doubles the file.
 const ALLOCATE_STEP_MIN: u64 = 256 * 1024;
 
-/// … and at most this.
+/// Maximum preallocation step, in bytes.
 const ALLOCATE_STEP_MAX: u64 = 64 * 1024 * 1024;
 
-/// A partition with extents has this many bytes allocated ahead of its log's end, or as much again
-/// as its segment has, or as its largest batch: extents go only to blocks that are there.
+/// Bytes to keep allocated beyond the log end of a partition that uses extents, which can only be written to allocated
+/// blocks. A smaller segment gets its own size instead, and very large batches always get space for one more.
 const EXTENT_AHEAD: u64 = 16 * 1024 * 1024;
 
-/// What a lane holds between looking at a partition and having written it.
+/// The data that a worker has gathered for one segment write.
 pub(crate) struct Lane<C> {
-    /// What is to be written, behind the open block.
+    /// The bytes to write after `open`.
     pub(crate) slices: Vec<Slice<C>>,
-    /// Bytes behind that which an extent has placed already, without its seams …
+    /// The number of bytes after `slices` that an extent has already written, excluding blocks shared by two batches.
     pub(crate) placed: usize,
-    /// … and what follows them: the new open block.
+    /// The bytes after the extent. They become the new partial last block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
     pub(crate) batches: Vec<(BatchHeader, Place)>,
+    /// The segment's partial last block.
     pub(crate) open: Vec<u8>,
-    /// The next open block, while it is gathered.
+    /// Scratch space in which the next partial last block is assembled.
     pub(crate) rest: Vec<u8>,
 }
 
-/// What is to be done next for a partition.
+/// The next action for the worker that writes a partition's segment.
 pub(crate) enum Step<D: Disk> {
-    /// Nothing is unwritten, or it is gone.
+    /// All batches are written, or the partition was removed.
     Rest,
-    /// Its segment file is not open.
+    /// Open the segment file.
     Open,
-    /// Its segment's names are not durable, and extents wait for them.
+    /// Flush this directory. Extents cannot use the segment until its directory entries are durable.
     Name(FileName),
-    /// What the lane gathered fills no block: it stays in memory, and needs no file.
+    /// Keep the gathered bytes in memory. They do not fill a block, so no file is needed.
     Keep,
-    /// Its next batch belongs to a new segment: close this one.
+    /// Close the active segment, because the next batch belongs to a new one.
     Roll,
-    /// Write what the lane gathered from `at` on.
+    /// Write the gathered bytes at position `at`. If `allocate` is set, first grow the file to that size.
     Write { file: Handle<D>, at: u64, allocate: Option<u64> },
 }
 
-/// What failed of a segment.
+/// The kind of segment operation that failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SegmentFailure {
-    /// An operation that says itself what it did not do.
+    /// A write or another operation whose failure does not affect earlier data.
     Write,
-    /// A flush: what was written since the last good one is in doubt.
+    /// A flush. Anything written since the last successful flush may be lost.
     Flush,
 }
 
@@ -82,64 +83,64 @@ impl<C> Lane<C> {
 }
 
 impl<C: Deref<Target = [u8]>> Lane<C> {
-    /// Everything gathered goes to the open block.
+    /// Appends all gathered bytes to the partial last block.
     pub(crate) fn keep_all(&mut self) {
         self.slices.iter().for_each(|slice| self.open.extend_from_slice(slice));
     }
 }
 
-/// A part of an index file to be written: which, position, bytes.
+/// A pending index write: the file, the position and the bytes.
 pub(crate) type IndexPart = (FileKey, u64, Vec<u8>);
 
 impl<D: Disk> Partition<D> {
-    /// A file of the active segment.
+    /// Returns the key of one of the active segment's files.
     pub(crate) fn file_key(&self, kind: SegmentFile) -> FileKey {
         FileKey { partition: self.key, base: self.segment.index.base(), kind }
     }
 
-    /// The name of a file of the active segment.
+    /// Returns the name of one of the active segment's files.
     pub(crate) fn segment_file(&self, file: SegmentFile) -> FileName {
         self.file_key(file).name()
     }
 
-    /// Looks at the unwritten batches and fills the lane with those to write next. Blocks are allocated `ahead`
-    /// of them where there is space for that.
-    pub(crate) fn next_step(&mut self, lane: &mut Lane<D::Chunk>, ahead: bool) -> Step<D> {
-        lane.slices.clear();
-        lane.batches.clear();
-        lane.last.clear();
-        lane.placed = 0;
+    /// Gathers the next unwritten batches into `write` and returns the action to take. Set `preallocate` if the disk
+    /// has enough free space to grow the file in advance.
+    pub(crate) fn next_step(&mut self, write: &mut Lane<D::Chunk>, preallocate: bool) -> Step<D> {
+        write.slices.clear();
+        write.batches.clear();
+        write.last.clear();
+        write.placed = 0;
         self.check();
         let base = self.segment.index.base();
         let Some(first) = self.tail.unwritten().next() else { return Step::Rest };
         if first.segment != base {
             return Step::Roll;
         }
-        assert!(u64::from(first.position) == self.segment.size(), "{}: the log has no gap", self.key);
+        assert!(u64::from(first.position) == self.segment.size(), "{}: gap in the segment", self.key);
         let (mut bytes, mut unplaced_bytes) = (0, 0);
         for batch in self.tail.unwritten() {
-            let more = batch.bytes as usize;
-            let goes_on = match lane.placed {
-                0 => batch.segment == base && (bytes == 0 || bytes + more <= GATHER_BYTES),
-                // Anything else is not next to what was gathered.
+            let batch_bytes = batch.bytes as usize;
+            let can_gather = match write.placed {
+                0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
+                // After an extent, only batches of the same extent are contiguous with the gathered data.
                 _ => batch.held == Held::Joined,
             };
-            if !goes_on {
+            if !can_gather {
                 break;
             }
-            bytes += more;
-            lane.batches.push((batch.header(), Place { segment: base, position: batch.position }));
+            bytes += batch_bytes;
+            write.batches.push((batch.header(), Place { segment: base, position: batch.position }));
             let unplaced = batch.unplaced();
-            if lane.placed == 0 {
+            if write.placed == 0 {
                 unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
-                lane.slices.extend(unplaced.first);
+                write.slices.extend(unplaced.first);
             }
-            lane.placed += unplaced.placed;
-            lane.last = unplaced.last;
+            write.placed += unplaced.placed;
+            write.last = unplaced.last;
         }
-        lane.open.clear();
-        lane.open.extend_from_slice(&self.segment.open);
-        if lane.open.len() + unplaced_bytes < BLOCK && lane.placed == 0 && self.extents == 0 {
+        write.open.clear();
+        write.open.extend_from_slice(&self.segment.open);
+        if write.open.len() + unplaced_bytes < BLOCK && write.placed == 0 && self.extents == 0 {
             return Step::Keep;
         }
         let Some(file) = self.segment.file.upgrade() else { return Step::Open };
@@ -148,11 +149,11 @@ impl<D: Disk> Partition<D> {
         }
         let at = self.segment.aligned;
         let end = self.segment.size() + bytes as u64;
-        let allocate = if ahead { self.segment_growth(end) } else { None };
+        let allocate = if preallocate { self.segment_growth(end) } else { None };
         Step::Write { file, at, allocate }
     }
 
-    /// The size to allocate before the segment grows to `end`, if it outgrows what it has.
+    /// Returns the file size to allocate before writing up to `end`, or `None` if no allocation is needed.
     fn segment_growth(&mut self, end: u64) -> Option<u64> {
         let goal = if self.extents > 0 { self.extents_end(end) } else { end };
         if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.extents == 0) {
@@ -166,22 +167,22 @@ impl<D: Disk> Partition<D> {
         grows.then_some(bytes)
     }
 
-    /// How far the segment, written up to `end` next, should have blocks for extents.
+    /// Returns the position up to which extents need allocated blocks, given that the next write ends at `end`.
     fn extents_end(&self, end: u64) -> u64 {
         let head = self.head.end_place();
-        let same = head.segment == self.segment.index.base();
-        let end = if same { end.max(u64::from(head.position)) } else { end };
+        let is_same_segment = head.segment == self.segment.index.base();
+        let end = if is_same_segment { end.max(u64::from(head.position)) } else { end };
         let largest = u64::from(self.extents);
-        // Where batches are that large, the next one needs as much.
+        // After a very large batch, expect another of the same size.
         if largest > EXTENT_AHEAD / 2 { end + largest.max(EXTENT_AHEAD) } else { end + end.min(EXTENT_AHEAD) }
     }
 
-    /// Takes over what the lane wrote. Returns its bytes.
-    pub(crate) fn take_written(&mut self, lane: &mut Lane<D::Chunk>, now: Now) -> usize {
-        let bytes = self.tail.mark_written(lane.batches.len());
+    /// Applies a completed write to the tail, indexes and offsets. Returns the size of its batches in bytes.
+    pub(crate) fn take_written(&mut self, write: &mut Lane<D::Chunk>, now: Now) -> usize {
+        let bytes = self.tail.mark_written(write.batches.len());
         let end = self.segment.size() + bytes as u64;
         let interval = self.settings.index_interval_bytes;
-        for (header, place) in &lane.batches {
+        for (header, place) in &write.batches {
             let counted = self.segment.index.on_batch(header, place.position, interval);
             let marker = header.base_offset();
             if counted
@@ -194,13 +195,13 @@ impl<D: Disk> Partition<D> {
             assert!(applied.is_ok(), "{}: {applied:?}", self.key);
         }
         self.ends.write_to(self.written.end());
-        std::mem::swap(&mut self.segment.open, &mut lane.open);
+        std::mem::swap(&mut self.segment.open, &mut write.open);
         self.segment.sealed = false;
         self.segment.aligned = end - self.segment.open.len() as u64;
         bytes
     }
 
-    /// Whole blocks of the indexes that wait to be written.
+    /// Returns the full index blocks that have not been written yet.
     pub(crate) fn full_index_blocks(&self) -> SmallVec<[IndexPart; 3]> {
         let index = &self.segment.index;
         let offsets = index.offsets.full_blocks().map(|part| (SegmentFile::Index, part));
@@ -210,7 +211,7 @@ impl<D: Disk> Partition<D> {
         parts.map(|(file, (at, bytes))| (self.file_key(file), at, bytes.to_vec())).collect()
     }
 
-    /// The ends of the indexes, exactly as their files must end. Where nothing was aborted there is none for that.
+    /// Returns the unwritten remainder of each index, without padding. The transaction index is omitted if it is empty.
     pub(crate) fn index_ends(&self) -> SmallVec<[IndexPart; 3]> {
         let part = |file, (at, bytes): (u64, &[u8])| (self.file_key(file), at, bytes.to_vec());
         let index = &self.segment.index;
@@ -223,7 +224,7 @@ impl<D: Disk> Partition<D> {
         ends
     }
 
-    /// An index file of the active segment is written up to `end`.
+    /// Records that an index file of the active segment is written up to position `end`.
     pub(crate) fn index_written(&mut self, file: FileKey, end: u64) {
         if file == self.file_key(SegmentFile::Index) {
             self.segment.index.offsets.written_to(end);

@@ -1,13 +1,13 @@
-//! A limit to reads that are made only because others failed.
+//! Rate-limits probes: the extra reads that are issued because another read failed.
 
 use std::time::Duration;
 
 use crate::base::Instant;
 
-/// For how long a limit holds, and a page that could not be read is not asked for as a whole.
+/// The length of a rate-limit window. Also the time for which an unreadable page is not retried as a whole.
 pub(crate) const PROBE_WINDOW: Duration = Duration::from_secs(10);
 
-/// What is left of a limit.
+/// Counts the probes issued in the current window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Probes {
     since: Option<Instant>,
@@ -15,7 +15,7 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// How many reads are left of `limit` in the window that holds `now`.
+    /// Returns how many of `limit` probes remain. Starts a new window if the current one has expired.
     pub(crate) fn left(&mut self, now: Instant, limit: u32) -> u32 {
         if self.since.is_none_or(|since| now.since(since) >= PROBE_WINDOW) {
             *self = Probes { since: Some(now), used: 0 };
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_holds_for_its_window_and_begins_anew_behind_it() {
+    fn budget_resets_after_the_window() {
         let mut probes = Probes::default();
         let start = Instant(7);
         assert_eq!(probes.left(start, 3), 3);

@@ -1,4 +1,4 @@
-//! The files of a segment: how they are named, and held open.
+//! Keys and handles of segment files.
 
 use std::rc::Rc;
 
@@ -6,10 +6,10 @@ use crate::base::{Offset, PartitionKey};
 use crate::io::{Disk, FileName};
 use crate::log::names::SegmentFile;
 
-/// An open file of a segment. Whoever keeps it keeps it open.
+/// A shared handle that keeps a segment file open.
 pub(crate) type Handle<D> = Rc<<D as Disk>::File>;
 
-/// A file of a segment.
+/// Identifies a segment's log file or one of its index files.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct FileKey {
     pub(crate) partition: PartitionKey,
@@ -19,7 +19,7 @@ pub(crate) struct FileKey {
 }
 
 impl FileKey {
-    /// Its name.
+    /// Returns the file's path in the data directory.
     pub(crate) fn name(&self) -> FileName {
         FileName::partition_dir(self.partition).join(self.kind.name(self.base))
     }

@@ -1,4 +1,4 @@
-//! The active segment of a partition as far as it is written.
+//! The write state of a partition's active segment.
 
 use std::rc::Weak;
 
@@ -6,35 +6,35 @@ use crate::base::Offset;
 use crate::io::Disk;
 use crate::log::IndexTail;
 
-/// The active segment as far as it is written.
+/// Tracks how much of the active segment is allocated, written and flushed.
 pub(crate) struct SegmentWriter<D: Disk> {
-    /// Bytes in full blocks on the disk.
+    /// The number of bytes written to disk as full blocks.
     pub(crate) aligned: u64,
-    /// What follows them: less than a block.
+    /// The partial last block, also called the open block: the bytes after `aligned`.
     pub(crate) open: Vec<u8>,
-    /// Whether the files end exactly where the segment does, open block included.
+    /// Whether the files have their exact length and include the partial last block.
     pub(crate) sealed: bool,
     pub(crate) index: IndexTail,
-    /// Its file, as long as that is open: it may be closed whenever nobody writes it.
+    /// The log file, if it is open. It may be closed whenever no write is in progress.
     pub(crate) file: Weak<D::File>,
-    /// The file was open before: it is there, and `allocated` and `reserved` hold.
+    /// The file has been opened before, so it exists and `allocated` and `reserved` are valid.
     pub(crate) opened: bool,
-    /// Bytes that the file was asked to have.
+    /// The file size that preallocation has requested, in bytes.
     pub(crate) allocated: u64,
-    /// Bytes that it has for certain: extents lie below.
+    /// The file size that is known to be allocated, in bytes. Extents must lie below it.
     pub(crate) reserved: u64,
-    /// Bytes of the file, from its start, whose blocks held flushed bytes before this segment, and are overwritten in place.
+    /// The length of the file's prefix that held flushed data before this segment. It is overwritten in place.
     pub(crate) used_before: u64,
-    /// Its directory entries are durable: an extent may name it.
+    /// The segment's directory entries are durable, so an extent may refer to it.
     pub(crate) named: bool,
-    /// Bytes in full blocks that a good flush covers …
+    /// The number of bytes, in full blocks, that a successful flush covers.
     pub(crate) flushed: u64,
-    /// … and those that the checkpoint's flush, which is under way, will.
+    /// The value that `flushed` takes when the current checkpoint's flush succeeds.
     pub(crate) flushing: u64,
 }
 
 impl<D: Disk> SegmentWriter<D> {
-    /// A segment that begins at `base`.
+    /// Creates the state of an empty segment with base offset `base`.
     pub(crate) fn new(base: Offset) -> Self {
         let index = IndexTail::new(base);
         SegmentWriter {
@@ -53,7 +53,7 @@ impl<D: Disk> SegmentWriter<D> {
         }
     }
 
-    /// Bytes of the segment so far: where the next batch goes.
+    /// Returns the segment's size in bytes, which is also the position of the next batch.
     pub(crate) fn size(&self) -> u64 {
         self.aligned + self.open.len() as u64
     }

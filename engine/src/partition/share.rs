@@ -1,33 +1,35 @@
-//! How many bytes a partition has in one commit.
+//! Estimates how many bytes a partition contributes to one journal commit.
 //!
-//! A batch is copied to where it will be written from as it comes, before anybody knows what follows it into the same frame. So the
-//! commits before stand in for that.
+//! A batch is copied into its write buffer on arrival, before the rest of the frame is known. Earlier commits are
+//! therefore used to predict the partition's total.
 
 use crate::io::IO_BYTES_MAX;
 
-/// A share counts up to so many bytes: one burst alone makes no habit.
+/// Caps each sample, so that a single burst does not dominate the average.
 const BYTES_MAX: u32 = 2 * IO_BYTES_MAX as u32;
 
-/// The last commit counts as one of so many: large and small frames take turns under load.
+/// The newest sample has a weight of one in this many. Smoothing is needed because large and small frames alternate
+/// under load.
 const COMMITS: u32 = 4;
 
-/// A partition's share of the commits that it has had anything in.
+/// A moving average of a partition's bytes per commit, over the commits that included the partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Share {
-    /// The low bits of the last such frame's number, and its bytes in that.
+    /// The low bits of the sequence number of the last frame that included the partition.
     frame: u32,
+    /// The partition's bytes in that frame.
     bytes: u32,
-    /// The moving mean of those before it.
+    /// The moving average over the earlier frames.
     usual: u32,
 }
 
 impl Share {
-    /// What the open frame is likely to get, bytes.
+    /// Returns the number of bytes that the partition is expected to have in the open frame.
     pub(crate) fn usual(&self) -> usize {
         self.usual as usize
     }
 
-    /// A batch has joined the frame `sequence`.
+    /// Counts a batch that was added to frame `sequence`.
     pub(crate) fn add(&mut self, sequence: u64, bytes: u32) {
         if std::mem::replace(&mut self.frame, sequence as u32) != self.frame {
             self.usual = self.usual - self.usual / COMMITS + std::mem::take(&mut self.bytes) / COMMITS;

@@ -1,15 +1,15 @@
-//! Up to where readers were shown a partition, for the next start: its leader shows as much again, whoever is there by then.
+//! The persisted high watermark, which lets a restarted leader serve the same records even if its followers are down.
 //!
-//! | what became of the log since | what still counts |
+//! | Event since it was persisted | Part that remains valid |
 //! |---|---|
-//! | it goes on | all of it |
-//! | a relaxed topic lost its end with the power, and others were appended there | what is below the first later epoch |
-//! | an unclean election under a later epoch | nothing |
+//! | the log only grew | all |
+//! | a relaxed topic lost its tail in a power failure, and the offsets were reused | up to the first later epoch |
+//! | an unclean election at a later epoch | none |
 
 use crate::base::{LeaderEpoch, Offset};
 use crate::log::LeaderEpochs;
 
-/// A high watermark, and the newest leader epoch that was known then. Of two the greater one is the later.
+/// A high watermark and the latest leader epoch known at the time. A more recent value compares greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Shown {
     pub(crate) epoch: LeaderEpoch,
@@ -17,10 +17,10 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    /// What of it a log that ends at `log_end` has still.
+    /// Caps the high watermark at the end of its epoch and at `log_end`.
     pub(crate) fn within(self, epochs: &LeaderEpochs, log_end: Offset) -> Offset {
-        let ended = epochs.end_offset_for(self.epoch, log_end).map_or(log_end, |ended| ended.end);
-        self.end.min(ended).min(log_end)
+        let epoch_end = epochs.end_offset_for(self.epoch, log_end).map_or(log_end, |epoch_end| epoch_end.end);
+        self.end.min(epoch_end).min(log_end)
     }
 }
 
@@ -29,15 +29,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_shown_counts_as_far_as_the_log_is_still_the_same() {
+    fn high_watermark_is_capped_at_its_epoch_and_the_log_end() {
         let mut epochs = LeaderEpochs::new();
         epochs.assign(LeaderEpoch(0), Offset(0));
         epochs.assign(LeaderEpoch(3), Offset(62));
         let within =
             |epoch, log_end| Shown { epoch: LeaderEpoch(epoch), end: Offset(95) }.within(&epochs, log_end);
         assert_eq!(within(3, Offset(120)), Offset(95));
-        assert_eq!(within(5, Offset(120)), Offset(95), "nothing came under a later epoch");
-        assert_eq!(within(1, Offset(120)), Offset(62), "what follows is of a later leader");
+        assert_eq!(within(5, Offset(120)), Offset(95), "the log has no later epoch");
+        assert_eq!(within(1, Offset(120)), Offset(62), "a later leader wrote the rest");
         assert_eq!(within(3, Offset(70)), Offset(70));
     }
 }

@@ -1,44 +1,45 @@
-//! What outlives a broker of a partition, beside its records: a checkpoint holds it, and a start begins with it.
+//! The partition state that checkpoints persist and recovery starts from.
 
 use crate::base::{LeaderEpoch, Now, Offset, PartitionKey};
 use crate::log::index::AbortedIndexes;
 use crate::log::{Damages, IndexTail, LeaderEpochs, ProducerTable, Segments};
 
-/// What a partition's segments and its open block hold.
+/// A snapshot of a partition that covers the records in its segment files and its partial last block.
 #[derive(Clone, Debug)]
 pub struct PartitionState {
-    /// Which partition.
+    /// The topic id and partition index.
     pub key: PartitionKey,
-    /// Rises whenever the partition moves to another core: older entries of it are void.
+    /// The ownership generation. It increases when the partition moves to another core or its log is truncated, which
+    /// invalidates journal entries of earlier generations.
     pub generation: u32,
     /// The log start offset.
     pub log_start: Offset,
     /// The segments.
     pub segments: Segments,
-    /// The last, partial block of the active one.
+    /// The partial last block of the active segment.
     pub open: Vec<u8>,
-    /// Whether the active segment's files were brought to their exact length, open block included.
+    /// Whether the active segment's files have their exact length and include the partial last block.
     pub sealed: bool,
-    /// Damage was found: it is read and never appended to, so no offset is given twice.
+    /// Whether corruption made the partition read-only. Rejecting appends ensures that no offset is assigned twice.
     pub fenced: bool,
-    /// Offsets may be missing between batches: it is compacted, or once was.
+    /// Whether there may be offset gaps between batches, because the topic is or was compacted.
     pub gaps: bool,
-    /// What does not hold of its segments: fenced, and read around.
+    /// The known corrupt ranges of the segments. They are quarantined, and the data around them stays readable.
     pub damages: Damages,
-    /// The ends of the active one's indexes.
+    /// The tails of the active segment's indexes.
     pub index: IndexTail,
-    /// Everything below was in a round of compaction; 0 if nothing was.
+    /// Records below this offset have been through compaction at least once. Zero if none have.
     pub cleaned: Offset,
-    /// Leader epochs.
+    /// The start offset of each leader epoch.
     pub epochs: LeaderEpochs,
-    /// Idempotent producers, and their transactions.
+    /// The state of idempotent producers and their transactions.
     pub producers: ProducerTable,
-    /// Closed segments that hold the ends of transactions that were aborted.
+    /// The closed segments that contain abort markers.
     pub aborted: AbortedIndexes,
 }
 
 impl PartitionState {
-    /// An empty partition.
+    /// Creates the state of an empty partition.
     #[must_use]
     pub fn new(key: PartitionKey, epoch: LeaderEpoch) -> PartitionState {
         let seed = key.topic.0.as_u64_pair().0 ^ key.index as u64;
@@ -62,7 +63,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether only a release that knows transactions may go on with it.
+    /// Whether the state may only be loaded by a release that supports transactions.
     #[must_use]
     pub fn has_transactions(&self) -> bool {
         self.producers.is_of_version_2() || !self.aborted.is_empty() || !self.index.aborted.is_empty()

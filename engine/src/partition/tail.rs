@@ -1,4 +1,4 @@
-//! What is in memory of a partition's newest records, and when it may go.
+//! The newest durable batches of each partition in memory, and their eviction.
 
 use std::collections::VecDeque;
 use std::ops::Deref;
@@ -15,38 +15,38 @@ pub(crate) struct TailBatch<C> {
     pub(crate) base_offset: Offset,
     pub(crate) last_offset: Offset,
     pub(crate) max_timestamp: i64,
-    /// Base offset of its segment.
+    /// The base offset of the batch's segment.
     pub(crate) segment: Offset,
-    /// Position in the segment.
+    /// The byte position in the segment.
     pub(crate) position: u32,
     pub(crate) bytes: u32,
-    /// The journal frame it came in.
+    /// The sequence number of the journal frame that contains the batch.
     pub(crate) sequence: u64,
     pub(crate) slices: SmallVec<[Slice<C>; 2]>,
     pub(crate) held: Held,
 }
 
-/// What the slices of a batch are, and how much of it is in its segment before the writer comes.
+/// Describes which bytes of a batch are in its slices, and which an extent has already written to the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Held {
-    /// The whole batch; nothing of it is in the segment.
+    /// The slices hold the whole batch, and none of it is in the segment.
     Whole,
-    /// The whole batch; its whole blocks are in the segment.
+    /// The slices hold the whole batch, and its full blocks are in the segment.
     Extent,
-    /// The same, and so is the block that it shares with the batch before it.
+    /// Like `Extent`, and the block shared with the previous batch is also in the segment.
     Joined,
-    /// Header, head and tail, as the entry of an extent has them: its whole blocks are in the
-    /// segment, and recovery has no use for them.
+    /// The slices hold only the header, head and tail from an extent's journal entry. Used by recovery, which does not
+    /// need the full blocks because they are already in the segment.
     Ends,
 }
 
-/// What the writer puts into the segment for a batch.
+/// The parts of a batch that still have to be written to the segment.
 pub(crate) struct Unplaced<C> {
-    /// The whole batch, or its bytes up to the blocks that are there.
+    /// The bytes before the extent, or the whole batch if it has no extent.
     pub(crate) first: SmallVec<[Slice<C>; 2]>,
-    /// Bytes of whole blocks that are there; 0 if the batch has none.
+    /// The number of bytes that the extent has already written, or 0 without an extent.
     pub(crate) placed: usize,
-    /// The bytes behind them.
+    /// The bytes after the extent.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
 }
 
@@ -58,7 +58,7 @@ impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
             bytes[at..at + slice.len()].copy_from_slice(slice);
             at += slice.len();
         }
-        *BatchHeader::peek(&bytes).expect("61 bytes are a header")
+        *BatchHeader::peek(&bytes).expect("the buffer has the size of a batch header")
     }
 
     pub(crate) fn unplaced(&self) -> Unplaced<C> {
@@ -78,7 +78,7 @@ impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
     }
 }
 
-/// The part `start..start + bytes` of what lies in consecutive slices.
+/// Returns the range `start..start + bytes` of the concatenated slices, without copying.
 fn part_of<C>(slices: &[Slice<C>], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
 where
     C: Clone + Deref<Target = [u8]>,
@@ -97,12 +97,12 @@ where
         bytes -= n;
         start = 0;
     }
-    assert!(bytes == 0, "the slices hold the part");
+    assert!(bytes == 0, "range extends beyond the slices");
     part
 }
 
-/// The newest batches of one partition, in offset order: first those already in the segment (kept
-/// as cache), then those that are not (kept because nothing else can serve them).
+/// The newest batches of one partition, in offset order. Batches already written to a segment come first and serve as a
+/// cache. The unwritten batches after them cannot be evicted, because reads have no other source for them.
 pub(crate) struct Tail<C> {
     batches: VecDeque<TailBatch<C>>,
     written: usize,
@@ -116,7 +116,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
 
     pub(crate) fn push(&mut self, batch: TailBatch<C>) {
         if let Some(last) = self.batches.back() {
-            assert!(last.last_offset < batch.base_offset, "offsets rise");
+            assert!(last.last_offset < batch.base_offset, "batch offsets must increase");
         }
         self.unwritten_bytes += batch.bytes as usize;
         self.batches.push_back(batch);
@@ -126,17 +126,17 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         self.unwritten_bytes
     }
 
-    /// The batches that are in no segment yet.
+    /// Iterates over the batches not yet written to a segment.
     pub(crate) fn unwritten(&self) -> impl Iterator<Item = &TailBatch<C>> {
         self.batches.range(self.written..)
     }
 
-    /// The frame of the oldest batch that is in no segment yet.
+    /// Returns the journal sequence number of the oldest unwritten batch.
     pub(crate) fn oldest_unwritten(&self) -> Option<u64> {
         self.batches.get(self.written).map(|b| b.sequence)
     }
 
-    /// The next `n` batches have reached the segment (or the open block). Returns their bytes.
+    /// Marks the next `n` batches as written to the segment or its partial last block. Returns their size in bytes.
     pub(crate) fn mark_written(&mut self, n: usize) -> usize {
         let end = self.written + n;
         let bytes = self.batches.range(self.written..end).map(|b| b.bytes as usize).sum();
@@ -160,7 +160,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         true
     }
 
-    /// Drops cached batches below `end`: their segment holds less than they do.
+    /// Drops cached batches below `end`. They are stale once compaction has rewritten their segment.
     pub(crate) fn forget_below(&mut self, end: Offset) {
         while self.written > 0 && self.batches.front().is_some_and(|batch| batch.last_offset < end) {
             self.batches.pop_front();
@@ -173,25 +173,33 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         self.batches.front().map(|b| b.base_offset)
     }
 
-    /// The batches from the one that holds `offset` on; none if it lies before the first.
+    /// Iterates over the batches, starting with the one that contains `offset`. Empty if `offset` precedes the tail.
     pub(crate) fn from(&self, offset: Offset) -> impl ExactSizeIterator<Item = &TailBatch<C>> {
-        let held = self.first_offset().is_some_and(|first| first <= offset);
-        let start =
-            if held { self.batches.partition_point(|b| b.last_offset < offset) } else { self.batches.len() };
+        let in_memory = self.first_offset().is_some_and(|first| first <= offset);
+        let start = if in_memory {
+            self.batches.partition_point(|b| b.last_offset < offset)
+        } else {
+            self.batches.len()
+        };
         self.batches.range(start..)
     }
 
-    /// Bytes of [`Tail::from`]. Batches of one segment lie one behind the other in it, so the ends of each segment's row are
-    /// enough: a reader that is far behind asks as cheaply as one that is not.
+    /// Returns the total size of the batches that [`Tail::iter_from`] yields.
+    ///
+    /// Batches are contiguous within a segment, so only the first and last batch of each segment are examined. The call
+    /// is therefore just as cheap for a lagging consumer.
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         let mut bytes = 0;
         let mut end = self.batches.len();
         let start = end - self.from(offset).len();
         while end > start {
             let last = &self.batches[end - 1];
-            let is_row = self.batches[start].segment == last.segment;
-            let first =
-                if is_row { start } else { self.batches.partition_point(|b| b.segment < last.segment) };
+            let is_same_segment = self.batches[start].segment == last.segment;
+            let first = if is_same_segment {
+                start
+            } else {
+                self.batches.partition_point(|b| b.segment < last.segment)
+            };
             bytes += u64::from(last.position + last.bytes - self.batches[first].position);
             end = first;
         }
@@ -204,7 +212,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     }
 }
 
-/// The frames whose batches are in memory, oldest first, over all partitions of a shard.
+/// A shard's eviction queue: the journal frames whose batches are still in memory, oldest first.
 #[derive(Default)]
 pub(crate) struct Tails {
     frames: VecDeque<FrameTail>,
@@ -212,14 +220,14 @@ pub(crate) struct Tails {
     unwritten: usize,
 }
 
-/// One frame's partitions.
+/// The slots of the partitions that have batches in one frame.
 pub(crate) struct FrameTail {
     pub(crate) sequence: u64,
     pub(crate) slots: Vec<u32>,
 }
 
 impl Tails {
-    /// A list to fill with the slots of the next frame.
+    /// Returns an empty slot list for the next frame, reusing an allocation if possible.
     pub(crate) fn spare(&mut self) -> Vec<u32> {
         self.spare.pop().unwrap_or_default()
     }
@@ -229,7 +237,7 @@ impl Tails {
         self.frames.push_back(FrameTail { sequence, slots });
     }
 
-    /// Bytes that are in no segment yet.
+    /// Returns the number of bytes not yet written to segments, over all partitions.
     pub(crate) fn unwritten(&self) -> usize {
         self.unwritten
     }
@@ -238,7 +246,7 @@ impl Tails {
         self.unwritten -= bytes;
     }
 
-    /// A deleted partition's unwritten bytes will never be written.
+    /// Subtracts the unwritten bytes of a deleted partition.
     pub(crate) fn forget(&mut self, bytes: usize) {
         self.unwritten -= bytes;
     }
@@ -262,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_before_a_reader_are_those_that_it_would_be_given() {
+    fn bytes_from_matches_the_iterated_batches() {
         let mut tail: Tail<Vec<u8>> = Tail::new();
         let mut offset = Offset(100);
         for (segment, sizes) in
@@ -271,7 +279,7 @@ mod tests {
             let mut position = if segment == Offset(40) { 5_000 } else { 0 };
             for &bytes in sizes {
                 let (base_offset, last_offset) = (offset, offset.plus(2));
-                let (slices, held) = (SmallVec::new(), Held::Whole);
+                let (slices, layout) = (SmallVec::new(), Held::Whole);
                 tail.push(TailBatch {
                     base_offset,
                     last_offset,
@@ -281,14 +289,14 @@ mod tests {
                     bytes,
                     sequence: 1,
                     slices,
-                    held,
+                    held: layout,
                 });
                 (offset, position) = (offset.plus(3), position + bytes);
             }
         }
         for from in (95..=offset.0).map(Offset) {
-            let given: u64 = tail.from(from).map(|batch| u64::from(batch.bytes)).sum();
-            assert_eq!(tail.bytes_from(from), given, "from {from:?}");
+            let expected: u64 = tail.from(from).map(|batch| u64::from(batch.bytes)).sum();
+            assert_eq!(tail.bytes_from(from), expected, "from {from:?}");
         }
         assert_eq!(tail.bytes_from(Offset(100)), 676);
     }

@@ -1,17 +1,19 @@
 //! Keeps replicas consistent although each removes tombstones and transaction markers on its own.
 //!
-//! A replica that holds a record and never receives its tombstone or marker serves deleted or aborted data. Two rules prevent that:
+//! A replica that holds a record and never receives its tombstone or marker serves deleted or aborted data. Two rules
+//! prevent that:
 //!
-//! 1. A leader removes only what all its followers have, whether or not they are in the ISR.
-//! 2. That does not cover what the leader removed as a follower, or a follower that lost data. So a follower that finds offsets missing
-//!    where the leader may have removed some discards its log and copies it again. Rule 1 lets that copy finish.
-//!    The leader first verifies its own log, because the follower may hold the only intact copy of some records.
+//! 1. A leader removes only tombstones and markers that all its followers have, whether or not they are in the ISR.
+//! 2. Rule 1 does not cover removals made while the leader was a follower, or a follower that lost data. So a follower
+//!    that finds offsets missing where the leader may have removed some discards its log and copies it again. Rule 1
+//!    lets that copy finish. The leader first verifies its own log, because the follower may hold the only intact copy
+//!    of some records.
 //!
 //! Nothing here is persisted. After a restart every field has its most cautious value.
 
 use crate::base::{LeaderEpoch, Offset};
 
-/// What one replica knows about the removal of tombstones and transaction markers.
+/// One replica's record of which tombstones and transaction markers were removed or may be removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TombstoneGuard {
     /// The log has every tombstone and marker from this offset on.
@@ -23,12 +25,12 @@ pub(crate) struct TombstoneGuard {
 }
 
 impl TombstoneGuard {
-    /// For a log that ends at `log_end` and whose history is unknown.
+    /// Creates the guard for a log that ends at `log_end` and whose history is unknown.
     pub(crate) fn new(log_end: Offset) -> TombstoneGuard {
         TombstoneGuard { complete_from: log_end, replicated: (LeaderEpoch(-1), Offset::ZERO), source: None }
     }
 
-    /// For the same log after a truncation or an adopted segment moved its end.
+    /// Returns the guard for the same log after a truncation or an adopted segment moved its end.
     pub(crate) fn moved(self, old_end: Offset, new_end: Offset) -> TombstoneGuard {
         // After a truncation the log needs offsets that the leader no longer holds back for it.
         TombstoneGuard { source: self.source.filter(|_| new_end >= old_end), ..TombstoneGuard::new(new_end) }
@@ -49,17 +51,17 @@ impl TombstoneGuard {
         self.source == Some(epoch)
     }
 
-    /// Tombstones or markers below `end` may be missing.
+    /// Records that tombstones or markers below `end` may be missing.
     pub(crate) fn note_removed(&mut self, end: Offset) {
         self.complete_from = self.complete_from.max(end);
     }
 
-    /// All followers of the leader of `epoch` have the log below `end`.
+    /// Records that all followers of the leader of `epoch` have the log below `end`.
     pub(crate) fn note_replicated(&mut self, epoch: LeaderEpoch, end: Offset) {
         self.replicated = (epoch, end);
     }
 
-    /// The log is empty and follows the leader of `epoch`.
+    /// Records that the log is empty, so that all its future records come from the leader of `epoch`.
     pub(crate) fn note_empty(&mut self, epoch: LeaderEpoch) {
         self.source = Some(epoch);
     }

@@ -1,10 +1,10 @@
-//! What brokers say once they have greeted each other. Integers are big-endian.
+//! The frames that brokers exchange after the handshake. Integers are big-endian.
 //!
-//! | kind | frame | from | fields behind {u8 kind, u8 version} |
+//! | Kind | Frame | Sender | Fields after {u8 kind, u8 version} |
 //! |---|---|---|---|
-//! | 16 | Probe | who dialled | |
-//! | 17 | Part | who dialled | u64 number, from 1 up on each connection · u8 1 if its message ends with it, else 0 · bytes |
-//! | 18 | Ack | who was dialled | u64 number through which parts were taken |
+//! | 16 | Probe | connecting broker | |
+//! | 17 | Part | connecting broker | u64 part number, u8 flag (1 for a message's last part, else 0), payload |
+//! | 18 | Ack | accepting broker | u64 number of the last consumed part |
 
 use super::Malformed;
 
@@ -13,62 +13,62 @@ const PART: u8 = 17;
 const ACK: u8 = 18;
 const VERSION: u8 = 1;
 
-/// What precedes the bytes of a part, in bytes.
+/// The size of the header that precedes a part's payload, in bytes.
 pub const PART_HEAD_BYTES: usize = 11;
 
-/// Where a part of a message stands.
+/// The header of one part of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Place {
-    /// One more than that of the last part.
+    /// The part's sequence number. Numbers are consecutive and start at 1 on each connection.
     pub number: u64,
-    /// Its message ends with it.
+    /// Whether this is the last part of its message.
     pub is_last: bool,
 }
 
-/// A frame behind the handshake.
+/// A frame on an established inter-broker connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Frame<'a> {
-    /// Are you there? Answered with an [`Frame::Ack`].
+    /// A liveness check. The receiver responds with [`PeerFrame::Ack`].
     Probe,
-    /// Bytes for whoever takes messages on the other core: all of a message, or the next part of one.
+    /// A whole message, or the next part of a large one.
     Part {
-        /// Where they stand.
+        /// The part's sequence number and end-of-message flag.
         place: Place,
-        /// Anything.
+        /// The opaque payload.
         bytes: &'a [u8],
     },
-    /// Parts up to this one were taken; 0 is none yet.
+    /// A cumulative acknowledgement, which frees space in the sender's window.
     Ack {
-        /// The number.
+        /// The number of the last consumed part, or 0 if there is none yet.
         through: u64,
     },
 }
 
-/// What goes before the bytes of a part, which then leave from where they lie.
+/// Encodes a part's header separately, so that the payload can be sent without copying.
 #[must_use]
-pub fn part_head(place: Place) -> [u8; PART_HEAD_BYTES] {
+pub fn part_head(header: Place) -> [u8; PART_HEAD_BYTES] {
     let mut head = [0; PART_HEAD_BYTES];
     head[..2].copy_from_slice(&[PART, VERSION]);
-    head[2..10].copy_from_slice(&place.number.to_be_bytes());
-    head[10] = place.is_last.into();
+    head[2..10].copy_from_slice(&header.number.to_be_bytes());
+    head[10] = header.is_last.into();
     head
 }
 
 impl Frame<'_> {
-    /// Its bytes.
+    /// Encodes the frame.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         match self {
             Frame::Probe => vec![PROBE, VERSION],
-            Frame::Part { place, bytes } => [&part_head(*place), *bytes].concat(),
+            Frame::Part { place: header, bytes } => [&part_head(*header), *bytes].concat(),
             Frame::Ack { through } => [&[ACK, VERSION], through.to_be_bytes().as_slice()].concat(),
         }
     }
 
-    /// Reads one.
+    /// Decodes a frame.
     ///
     /// # Errors
-    /// It is none, or of a version that was not agreed on.
+    /// If the frame is malformed or has an unsupported version.
     pub fn decode(frame: &[u8]) -> Result<Frame<'_>, Malformed> {
         let (&[kind, VERSION], fields) = frame.split_first_chunk().ok_or(Malformed)? else {
             return Err(Malformed);

@@ -1,14 +1,18 @@
 //! The frames of the handshake. Integers are big-endian.
 //!
-//! | kind | frame | fields behind {u8 kind, u8 version} |
-//! |---|---|---|
-//! | 1 | Challenge | uuid nonce |
-//! | 2 | Hello | 32 bytes of proof · u8 first and u8 last version of the protocol · uuid cluster · i32 node · i64 broker epoch · uuid incarnation · u64 connection · u16 core · i32 wanted node · u16 wanted core · uuid nonce · uuid directory · optional u8: 1 if the wanted node is registered at the dialled address |
-//! | 3 | Welcome | 32 bytes of proof · u8 version of the protocol · i32 node · i64 broker epoch · u16 cores · u32 window · uuid cluster · uuid directory |
-//! | 4 | Refused | see `refusal` |
+//! Each frame starts with a u8 kind and a u8 version. The kinds and their fields are:
 //!
-//! A node or broker epoch of −1 is none, and so is a cluster of zeros. The proof of a Hello is made over the nonce of the Challenge and all that follows
-//! the proof, that of a Welcome over the proof of the Hello and all that follows its own.
+//! 1. Challenge: uuid nonce.
+//! 2. Hello: 32-byte proof, u8 oldest and u8 newest protocol version, uuid cluster, i32 node, i64 broker epoch, uuid
+//!    incarnation, u64 connection, u16 core, i32 target node, u16 target core, uuid nonce, uuid directory, and an
+//!    optional u8 that is 1 if the target node is registered at the dialled address.
+//! 3. Welcome: 32-byte proof, u8 protocol version, i32 node, i64 broker epoch, u16 cores, u32 window, uuid cluster,
+//!    uuid directory.
+//! 4. Refused: see `refusal`.
+//!
+//! An absent node id or broker epoch is encoded as −1, and an absent cluster id as zeros. The proof in a Hello covers
+//! the Challenge's nonce and the rest of the Hello. The proof in a Welcome covers the Hello's proof and the rest of the
+//! Welcome.
 
 use uuid::Uuid;
 use zerocopy::byteorder::big_endian::{I32, I64, U16, U32, U64};
@@ -18,8 +22,8 @@ use super::Malformed;
 use super::secret::PROOF_BYTES;
 use crate::base::{CoreId, NodeId};
 
-/// Nobody who is not proven yet may send a longer frame, in bytes. Today's have 129 at most; the rest is for later
-/// versions.
+/// Maximum size of a frame from an unauthenticated peer, in bytes. Current frames need at most 129, and the rest is
+/// reserved for future versions.
 pub const GREETING_BYTES_MAX: usize = 512;
 
 pub(super) const CHALLENGE: u8 = 1;
@@ -27,97 +31,97 @@ pub(super) const HELLO: u8 = 2;
 pub(super) const WELCOME: u8 = 3;
 pub(super) const REFUSED: u8 = 4;
 
-/// Each frame's own version.
+/// The version of the frame encoding, which is independent of the negotiated protocol version.
 pub(super) const VERSION: u8 = 1;
 
 const NONE: i32 = -1;
 
-/// Given to a broker by the controller with each registration (KIP-903): what an older life of it says counts no more.
-/// `None` until it is registered.
+/// The epoch that the controller assigns at each broker registration, used to reject messages from earlier incarnations
+/// (KIP-903). `None` until the broker has registered.
 pub type BrokerEpoch = Option<i64>;
 
-/// Versions of the protocol that a broker speaks, both included.
+/// An inclusive range of inter-broker protocol versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Protocols {
-    /// The oldest.
+    /// The oldest supported version.
     pub first: u8,
-    /// The newest.
+    /// The newest supported version.
     pub last: u8,
 }
 
 impl Protocols {
-    /// Those of this build. Version 2 reads the metadata of users, ACLs, quotas and delegation tokens.
+    /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
     pub const OURS: Protocols = Protocols { first: 1, last: Protocols::REPLICA_RECOVERY };
 
-    /// From this version on a follower takes closed segments file to file.
+    /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
 
-    /// From this version on a broker reads eligible leader replicas in the metadata, and the messages that detect and repair
-    /// a replica that lost data.
+    /// The first version with eligible leader replicas in the metadata, and with the messages that detect and repair a
+    /// replica that lost data.
     pub const REPLICA_RECOVERY: u8 = 4;
 
-    /// The newest that both speak.
+    /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn common(self, other: Protocols) -> Option<u8> {
         let last = self.last.min(other.last);
         (last >= self.first.max(other.first)).then_some(last)
     }
 }
 
-/// The broker that dialled, as it says of itself.
+/// The connecting broker, as described by its Hello frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Guest {
-    /// What it speaks.
+    /// The protocol versions that the broker supports.
     pub protocols: Protocols,
-    /// Its cluster; `None` while it looks for one.
+    /// The cluster id, or `None` if the broker has not yet created or joined a cluster.
     pub cluster: Option<Uuid>,
-    /// Its id.
+    /// The broker's node id.
     pub node: NodeId,
-    /// The id of its data directory.
+    /// The id of the broker's data directory.
     pub directory: Uuid,
-    /// Its registration.
+    /// The epoch of the broker's current registration.
     pub epoch: BrokerEpoch,
-    /// New for each life of its process.
+    /// An id that changes each time the broker process starts.
     pub incarnation: Uuid,
-    /// Rises with each connection of that life.
+    /// A counter that increases with each connection of this incarnation.
     pub connection: u64,
-    /// The core that dialled.
+    /// The core that opened the connection.
     pub core: CoreId,
-    /// The broker that it means to speak to, if it knows which.
+    /// The node id that the accepting broker is expected to have, if known.
     pub wanted_node: Option<NodeId>,
-    /// The core that it wants to speak to.
+    /// The core of the accepting broker that should handle the connection.
     pub wanted_core: CoreId,
-    /// Whether the wanted broker is registered in the guest's cluster, at the address that was dialled.
+    /// Whether the target is registered in the connecting broker's cluster, at the dialled address.
     pub wants_member: bool,
 }
 
 impl Guest {
-    /// Whether this connection takes the place of another one of the same cores.
+    /// Whether this connection supersedes `other`, an existing connection between the same two cores.
     #[must_use]
     pub fn is_newer_than(&self, other: &Guest) -> bool {
         if self.epoch != other.epoch {
             return self.epoch > other.epoch;
         }
-        // Nothing orders two lives of a broker that is not registered, but that only the living greet.
+        // Incarnations of an unregistered broker have no order. The one that is connecting now is alive, so it wins.
         self.incarnation != other.incarnation || self.connection > other.connection
     }
 }
 
-/// The broker that was dialled, as it says of itself.
+/// The accepting broker, as described by its Welcome frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Host {
-    /// The version that both go by.
+    /// The negotiated protocol version.
     pub protocol: u8,
-    /// Its cluster; `None` while it looks for one.
+    /// The cluster id, or `None` if the broker has not yet created or joined a cluster.
     pub cluster: Option<Uuid>,
-    /// Its id.
+    /// The broker's node id.
     pub node: NodeId,
-    /// The id of its data directory.
+    /// The id of the broker's data directory.
     pub directory: Uuid,
-    /// Its registration.
+    /// The epoch of the broker's current registration.
     pub epoch: BrokerEpoch,
-    /// How many cores it has.
+    /// The broker's number of cores.
     pub cores: u16,
-    /// Bytes of messages that it may be sent ahead of its acknowledgement.
+    /// The maximum number of unacknowledged bytes that the broker accepts.
     pub window: u32,
 }
 
@@ -150,20 +154,20 @@ struct WelcomeBytes {
     directory: [u8; 16],
 }
 
-/// The fields of a frame of this kind; `None` if it is of another one.
+/// Returns the bytes after the kind and version, or `None` if the frame is not of this `kind`.
 pub(super) fn fields(frame: &[u8], kind: u8) -> Option<&[u8]> {
     match frame {
-        [of, 1..=u8::MAX, fields @ ..] if *of == kind => Some(fields),
+        [actual, 1..=u8::MAX, fields @ ..] if *actual == kind => Some(fields),
         _ => None,
     }
 }
 
-/// A proof, and what it is made over.
+/// Splits a frame's fields into the proof and the bytes that it covers.
 pub(super) fn proven(fields: &[u8]) -> Result<(&[u8; PROOF_BYTES], &[u8]), Malformed> {
     fields.split_first_chunk().ok_or(Malformed)
 }
 
-/// A frame that begins with a proof.
+/// Encodes a frame whose first field is a proof.
 pub(super) fn with_proof(kind: u8, proof: &[u8; PROOF_BYTES], rest: &[u8]) -> Vec<u8> {
     [&[kind, VERSION], proof.as_slice(), rest].concat()
 }
@@ -176,24 +180,24 @@ pub(super) fn decode_challenge(fields: &[u8]) -> Result<Uuid, Malformed> {
     fields.first_chunk().map(|nonce| Uuid::from_bytes(*nonce)).ok_or(Malformed)
 }
 
-/// What follows the proof.
-pub(super) fn encode_hello(guest: &Guest, nonce: Uuid) -> Vec<u8> {
+/// Encodes the Hello fields that follow the proof.
+pub(super) fn encode_hello(initiator: &Guest, nonce: Uuid) -> Vec<u8> {
     let bytes = HelloBytes {
-        first: guest.protocols.first,
-        last: guest.protocols.last,
-        cluster: guest.cluster.unwrap_or_default().into_bytes(),
-        node: guest.node.0.into(),
-        epoch: epoch_number(guest.epoch),
-        incarnation: guest.incarnation.into_bytes(),
-        connection: guest.connection.into(),
-        core: guest.core.0.into(),
-        wanted_node: guest.wanted_node.map_or(NONE, |node| node.0).into(),
-        wanted_core: guest.wanted_core.0.into(),
+        first: initiator.protocols.first,
+        last: initiator.protocols.last,
+        cluster: initiator.cluster.unwrap_or_default().into_bytes(),
+        node: initiator.node.0.into(),
+        epoch: epoch_number(initiator.epoch),
+        incarnation: initiator.incarnation.into_bytes(),
+        connection: initiator.connection.into(),
+        core: initiator.core.0.into(),
+        wanted_node: initiator.wanted_node.map_or(NONE, |node| node.0).into(),
+        wanted_core: initiator.wanted_core.0.into(),
         nonce: nonce.into_bytes(),
-        directory: guest.directory.into_bytes(),
+        directory: initiator.directory.into_bytes(),
     };
     let mut bytes = bytes.as_bytes().to_vec();
-    bytes.extend(guest.wants_member.then_some(1u8));
+    bytes.extend(initiator.wants_member.then_some(1u8));
     bytes
 }
 
@@ -214,16 +218,16 @@ pub(super) fn decode_hello(bytes: &[u8]) -> Result<Guest, Malformed> {
     })
 }
 
-/// What follows the proof.
-pub(super) fn encode_welcome(host: &Host) -> Vec<u8> {
+/// Encodes the Welcome fields that follow the proof.
+pub(super) fn encode_welcome(acceptor: &Host) -> Vec<u8> {
     let bytes = WelcomeBytes {
-        protocol: host.protocol,
-        node: host.node.0.into(),
-        epoch: epoch_number(host.epoch),
-        cores: host.cores.into(),
-        window: host.window.into(),
-        cluster: host.cluster.unwrap_or_default().into_bytes(),
-        directory: host.directory.into_bytes(),
+        protocol: acceptor.protocol,
+        node: acceptor.node.0.into(),
+        epoch: epoch_number(acceptor.epoch),
+        cores: acceptor.cores.into(),
+        window: acceptor.window.into(),
+        cluster: acceptor.cluster.unwrap_or_default().into_bytes(),
+        directory: acceptor.directory.into_bytes(),
     };
     bytes.as_bytes().to_vec()
 }

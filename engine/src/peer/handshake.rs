@@ -1,4 +1,4 @@
-//! The handshake: two machines, one at each end, whose order of calls is that of their methods.
+//! The state machines for the two sides of the inter-broker handshake. Call their methods in declaration order.
 
 use uuid::Uuid;
 
@@ -11,50 +11,52 @@ use super::secret::{PROOF_BYTES, Role, Secret};
 use super::stranger::Stranger;
 use crate::base::{CoreId, NodeId};
 
-/// What a broker says of itself to every other.
+/// The identity that this broker presents in handshakes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Myself {
-    /// Its cluster; `None` while it looks for one.
+    /// The cluster id, or `None` if the broker has not yet created or joined a cluster.
     pub cluster: Option<Uuid>,
-    /// Its id.
+    /// The broker's node id.
     pub node: NodeId,
-    /// The id of its data directory.
+    /// The id of the broker's data directory.
     pub directory: Uuid,
-    /// Its registration.
+    /// The epoch of the broker's current registration.
     pub epoch: BrokerEpoch,
-    /// New for each life of its process.
+    /// An id that changes each time the broker process starts.
     pub incarnation: Uuid,
-    /// How many cores it has.
+    /// The broker's number of cores.
     pub cores: u16,
 }
 
-/// Whom a core wants to speak to.
+/// The broker and core that an outbound connection should reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Whom {
-    /// The broker; `None` for whichever is at the address.
+    /// The expected node id, or `None` to accept any broker at the address.
     pub node: Option<NodeId>,
-    /// Its core.
+    /// The core that should handle the connection.
     pub core: CoreId,
 }
 
-/// Why a broker that dialled has no connection.
+/// The reason why an outbound handshake failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum GreetError {
-    /// It was turned away.
-    #[error("it was refused: {0}")]
+    /// The accepting broker refused the connection.
+    #[error("the handshake was refused: {0}")]
     Refused(Refusal),
-    /// The other side says that it is welcome, and does not know the secret.
+    /// The peer sent a Welcome with an invalid proof of the shared secret.
     #[error(
-        "the dialled broker does not know the secret of this one: set the same interbroker.secret on every broker of \
-         the cluster"
+        "the accepting broker failed authentication: set the same interbroker.secret on every broker of the cluster"
     )]
     Unproven,
-    /// No broker answers there.
-    #[error("no broker answers there: the port must be that of its interbroker.listen")]
+    /// The peer closed the connection or sent something other than a handshake frame.
+    #[error(
+        "no inter-broker handshake received: check that the broker has started and that the address is its \
+         interbroker.listen"
+    )]
     Stranger,
 }
 
-/// The side that dials.
+/// The connecting broker's side of the handshake.
 #[derive(Debug)]
 pub struct Dialling {
     secret: Secret,
@@ -64,53 +66,54 @@ pub struct Dialling {
 }
 
 impl Dialling {
-    /// `core` dials for the `connection`th time in the life of this broker. `nonce` is random and used once.
+    /// Starts a handshake from `core`. `connection` counts the connections of this broker incarnation. `nonce` must be
+    /// random and must not be reused.
     #[must_use]
     pub fn new(
-        myself: &Myself,
+        identity: &Myself,
         secret: Secret,
         core: CoreId,
         connection: u64,
-        whom: Whom,
+        target: Whom,
         nonce: Uuid,
     ) -> Dialling {
-        let guest = Guest {
+        let initiator = Guest {
             protocols: Protocols::OURS,
-            cluster: myself.cluster,
-            node: myself.node,
-            directory: myself.directory,
-            epoch: myself.epoch,
-            incarnation: myself.incarnation,
+            cluster: identity.cluster,
+            node: identity.node,
+            directory: identity.directory,
+            epoch: identity.epoch,
+            incarnation: identity.incarnation,
             connection,
             core,
-            wanted_node: whom.node,
-            wanted_core: whom.core,
+            wanted_node: target.node,
+            wanted_core: target.core,
             wants_member: false,
         };
-        Dialling { secret, guest, nonce, proof: [0; PROOF_BYTES] }
+        Dialling { secret, guest: initiator, nonce, proof: [0; PROOF_BYTES] }
     }
 
-    /// States that the wanted broker is registered in this broker's cluster, at the address being dialled.
+    /// States that the target broker is registered in this broker's cluster, at the address being dialled.
     pub fn expect_member(&mut self) {
         self.guest.wants_member = true;
     }
 
-    /// The answer to the first frame that comes.
+    /// Returns the Hello frame that responds to the peer's Challenge.
     ///
     /// # Errors
-    /// That frame is not a broker's.
+    /// If `challenge` is not a valid Challenge frame.
     pub fn hello(&mut self, challenge: &[u8]) -> Result<Vec<u8>, GreetError> {
-        let theirs = fields(challenge, CHALLENGE).and_then(|fields| decode_challenge(fields).ok());
-        let theirs = theirs.ok_or(GreetError::Stranger)?;
+        let peer_nonce = fields(challenge, CHALLENGE).and_then(|fields| decode_challenge(fields).ok());
+        let peer_nonce = peer_nonce.ok_or(GreetError::Stranger)?;
         let hello = encode_hello(&self.guest, self.nonce);
-        self.proof = self.secret.proof(Role::Dials, theirs.as_bytes(), &hello);
+        self.proof = self.secret.proof(Role::Dials, peer_nonce.as_bytes(), &hello);
         Ok(with_proof(HELLO, &self.proof, &hello))
     }
 
-    /// What the second frame says: who is there. From now on both may send.
+    /// Verifies the response to the Hello and returns the peer's identity. On success, both sides may send.
     ///
     /// # Errors
-    /// Why there is no connection.
+    /// If the peer refused the connection, failed authentication or is not the expected broker.
     pub fn answered(self, frame: &[u8]) -> Result<Host, GreetError> {
         if let Some(fields) = fields(frame, REFUSED) {
             return Err(Refusal::decode(fields).map_or(GreetError::Stranger, GreetError::Refused));
@@ -120,89 +123,93 @@ impl Dialling {
         if !self.secret.is_proven(proof, Role::IsDialled, &self.proof, welcome) {
             return Err(GreetError::Unproven);
         }
-        let host = decode_welcome(welcome).map_err(|_| GreetError::Stranger)?;
+        let acceptor = decode_welcome(welcome).map_err(|_| GreetError::Stranger)?;
         match self.guest.wanted_node {
-            Some(wanted) if wanted != host.node => Err(GreetError::Refused(Refusal::OtherNode(host.node))),
-            _ => Ok(host),
+            Some(target) if target != acceptor.node => {
+                Err(GreetError::Refused(Refusal::OtherNode(acceptor.node)))
+            }
+            _ => Ok(acceptor),
         }
     }
 }
 
-/// What becomes of somebody who dialled.
+/// The accepting broker's decision about an inbound connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// It may speak, after it was sent this frame.
+    /// Send this Welcome frame, which establishes the connection.
     Welcome(Guest, Vec<u8>),
-    /// It is sent this frame, and no more.
+    /// Send this Refused frame, then close the connection.
     Refuse(Guest, Refusal, Vec<u8>),
-    /// It is no broker. It is sent nothing.
+    /// The peer is not a broker. Close the connection without a response.
     Stranger(Stranger),
 }
 
 impl Answer {
-    /// Refuses a guest that passed the handshake.
+    /// Builds the outcome that refuses `initiator`, including the frame to send.
     #[must_use]
-    pub fn refuse(guest: Guest, why: Refusal) -> Answer {
-        Answer::Refuse(guest, why, why.encode())
+    pub fn refuse(initiator: Guest, reason: Refusal) -> Answer {
+        Answer::Refuse(initiator, reason, reason.encode())
     }
 }
 
-/// The side that is dialled.
+/// The accepting broker's side of the handshake.
 #[derive(Debug)]
 pub struct Answering {
     nonce: Uuid,
 }
 
 impl Answering {
-    /// `nonce` is random and used once.
+    /// Starts a handshake. `nonce` must be random and must not be reused.
     #[must_use]
     pub fn new(nonce: Uuid) -> Answering {
         Answering { nonce }
     }
 
-    /// The first frame, which tells nothing.
+    /// Returns the Challenge frame that opens the handshake. It reveals nothing about this broker.
     #[must_use]
     pub fn challenge(&self) -> Vec<u8> {
         encode_challenge(self.nonce)
     }
 
-    /// What becomes of who sent this frame as the first one. `window` is what it may send ahead, in bytes.
+    /// Validates the peer's first frame and decides whether to accept the connection. `window` is the number of
+    /// unacknowledged bytes that the peer may send.
     #[must_use]
-    pub fn answer(self, frame: &[u8], myself: &Myself, secret: &Secret, window: u32) -> Answer {
+    pub fn answer(self, frame: &[u8], identity: &Myself, secret: &Secret, window: u32) -> Answer {
         let Some((proof, hello)) = fields(frame, HELLO).and_then(|fields| proven(fields).ok()) else {
             return Answer::Stranger(Stranger::of_frame(frame));
         };
-        let Ok(guest) = decode_hello(hello) else { return Answer::Stranger(Stranger::Unknown) };
-        let refuse = |why: Refusal| Answer::refuse(guest, why);
-        let Some(protocol) = Protocols::OURS.common(guest.protocols) else {
+        let Ok(initiator) = decode_hello(hello) else { return Answer::Stranger(Stranger::Unknown) };
+        let refuse = |reason: Refusal| Answer::refuse(initiator, reason);
+        let Some(protocol) = Protocols::OURS.common(initiator.protocols) else {
             return refuse(Refusal::Protocol(Protocols::OURS));
         };
-        // Who does not know the secret is told nothing else of this broker.
+        // Authenticate before the remaining checks, whose refusals reveal details about this broker.
         if !secret.is_proven(proof, Role::Dials, self.nonce.as_bytes(), hello) {
             return refuse(Refusal::Secret);
         }
-        // One that has none yet asks whom it shall found one with, or which is here.
-        if let (Some(ours), Some(theirs)) = (myself.cluster, guest.cluster)
+        // A broker without a cluster id is accepted, because it connects to bootstrap or discover the cluster.
+        if let (Some(ours), Some(theirs)) = (identity.cluster, initiator.cluster)
             && ours != theirs
         {
             return refuse(Refusal::Cluster(ours));
         }
-        // Whoever wants another one may have its own id wrong: that is the nearer cause, unless it dialled itself.
-        let is_same = guest.node == myself.node;
-        if is_same && guest.incarnation != myself.incarnation {
-            return refuse(Refusal::SameNode(myself.node));
+        // Report a duplicate node id before a wrong target, because it is the likelier cause. The exception is a
+        // broker that connected to itself.
+        let is_same = initiator.node == identity.node;
+        if is_same && initiator.incarnation != identity.incarnation {
+            return refuse(Refusal::SameNode(identity.node));
         }
-        if is_same || guest.wanted_node.is_some_and(|wanted| wanted != myself.node) {
-            return refuse(Refusal::OtherNode(myself.node));
+        if is_same || initiator.wanted_node.is_some_and(|target| target != identity.node) {
+            return refuse(Refusal::OtherNode(identity.node));
         }
-        if guest.wanted_core.0 >= myself.cores {
-            return refuse(Refusal::Core(myself.cores));
+        if initiator.wanted_core.0 >= identity.cores {
+            return refuse(Refusal::Core(identity.cores));
         }
-        let Myself { cluster, node, directory, epoch, cores, .. } = *myself;
-        let host = Host { protocol, cluster, node, directory, epoch, cores, window };
-        let welcome = encode_welcome(&host);
-        let answer = secret.proof(Role::IsDialled, proof, &welcome);
-        Answer::Welcome(guest, with_proof(WELCOME, &answer, &welcome))
+        let Myself { cluster, node, directory, epoch, cores, .. } = *identity;
+        let acceptor = Host { protocol, cluster, node, directory, epoch, cores, window };
+        let welcome = encode_welcome(&acceptor);
+        let welcome_proof = secret.proof(Role::IsDialled, proof, &welcome);
+        Answer::Welcome(initiator, with_proof(WELCOME, &welcome_proof, &welcome))
     }
 }
 
@@ -223,183 +230,188 @@ mod tests {
         }
     }
 
-    /// Two brokers greet each other: what each of them makes of it.
+    /// Runs a handshake between two brokers and collects both results.
     struct Greeting {
         dials: Myself,
         dialled: Myself,
         secrets: [&'static str; 2],
         whom: Whom,
-        /// Changes a frame on its way: the challenge, the hello, the answer.
+        /// Modifies a frame in transit. The index is 0 for the Challenge, 1 for the Hello and 2 for the response.
         on_the_way: fn(usize, &mut Vec<u8>),
     }
 
     impl Default for Greeting {
         fn default() -> Self {
-            let whom = Whom { node: Some(NodeId(2)), core: CoreId(1) };
+            let target = Whom { node: Some(NodeId(2)), core: CoreId(1) };
             let secrets = ["the same on both sides"; 2];
-            Greeting { dials: broker(1), dialled: broker(2), secrets, whom, on_the_way: |_, _| {} }
+            Greeting { dials: broker(1), dialled: broker(2), secrets, whom: target, on_the_way: |_, _| {} }
         }
     }
 
     impl Greeting {
         fn run(&self) -> (Result<Host, GreetError>, Option<Answer>) {
             let [ours, theirs] = self.secrets.map(Secret::new);
-            let mut dialling = Dialling::new(&self.dials, ours, CoreId(0), 5, self.whom, Uuid::from_u128(1));
-            let answering = Answering::new(Uuid::from_u128(2));
-            let mut challenge = answering.challenge();
+            let mut outbound = Dialling::new(&self.dials, ours, CoreId(0), 5, self.whom, Uuid::from_u128(1));
+            let inbound = Answering::new(Uuid::from_u128(2));
+            let mut challenge = inbound.challenge();
             (self.on_the_way)(0, &mut challenge);
-            let mut hello = match dialling.hello(&challenge) {
+            let mut hello = match outbound.hello(&challenge) {
                 Ok(hello) => hello,
                 Err(error) => return (Err(error), None),
             };
             (self.on_the_way)(1, &mut hello);
-            let answer = answering.answer(&hello, &self.dialled, &theirs, WINDOW);
-            let mut frame = match &answer {
+            let outcome = inbound.answer(&hello, &self.dialled, &theirs, WINDOW);
+            let mut frame = match &outcome {
                 Answer::Welcome(_, frame) | Answer::Refuse(_, _, frame) => frame.clone(),
-                Answer::Stranger(_) => return (Err(GreetError::Stranger), Some(answer)),
+                Answer::Stranger(_) => return (Err(GreetError::Stranger), Some(outcome)),
             };
             (self.on_the_way)(2, &mut frame);
-            (dialling.answered(&frame), Some(answer))
+            (outbound.answered(&frame), Some(outcome))
         }
 
         #[track_caller]
-        fn is_refused(&self, why: Refusal) {
-            let (dials, dialled) = self.run();
-            assert_eq!(dials, Err(GreetError::Refused(why)));
-            assert!(matches!(dialled, Some(Answer::Refuse(_, same, _)) if same == why), "{dialled:?}");
+        fn is_refused(&self, reason: Refusal) {
+            let (connecting, accepting) = self.run();
+            assert_eq!(connecting, Err(GreetError::Refused(reason)));
+            assert!(matches!(accepting, Some(Answer::Refuse(_, same, _)) if same == reason), "{accepting:?}");
         }
     }
 
     #[test]
-    fn brokers_of_one_cluster_learn_who_the_other_is() {
-        let (host, answer) = Greeting::default().run();
-        let host = host.expect("a welcome");
+    fn brokers_exchange_identities() {
+        let (acceptor, outcome) = Greeting::default().run();
+        let acceptor = acceptor.expect("a welcome");
         assert_eq!(
-            (host.node, host.cores, host.window, host.protocol),
+            (acceptor.node, acceptor.cores, acceptor.window, acceptor.protocol),
             (NodeId(2), 2, 1000, Protocols::OURS.last)
         );
-        let Some(Answer::Welcome(guest, _)) = answer else { panic!("{answer:?}") };
-        assert_eq!((guest.node, guest.core, guest.wanted_core), (NodeId(1), CoreId(0), CoreId(1)));
-        assert_eq!((guest.incarnation, guest.connection), (Uuid::from_u128(101), 5));
+        let Some(Answer::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
+        assert_eq!(
+            (initiator.node, initiator.core, initiator.wanted_core),
+            (NodeId(1), CoreId(0), CoreId(1))
+        );
+        assert_eq!((initiator.incarnation, initiator.connection), (Uuid::from_u128(101), 5));
     }
 
     #[test]
-    fn a_broker_without_a_cluster_learns_of_the_others_and_is_known_to_them() {
+    fn handshake_succeeds_without_a_cluster_id() {
         let new = |node| Myself { cluster: None, ..broker(node) };
-        for (dials, dialled) in [(new(1), new(2)), (new(1), broker(2)), (broker(1), new(2))] {
-            let (host, answer) = Greeting { dials, dialled, ..Greeting::default() }.run();
-            let host = host.expect("a welcome");
-            assert_eq!((host.cluster, host.directory), (dialled.cluster, dialled.directory));
-            let Some(Answer::Welcome(guest, _)) = answer else { panic!("{answer:?}") };
-            assert_eq!((guest.cluster, guest.directory), (dials.cluster, dials.directory));
+        for (connecting, accepting) in [(new(1), new(2)), (new(1), broker(2)), (broker(1), new(2))] {
+            let (acceptor, outcome) =
+                Greeting { dials: connecting, dialled: accepting, ..Greeting::default() }.run();
+            let acceptor = acceptor.expect("a welcome");
+            assert_eq!((acceptor.cluster, acceptor.directory), (accepting.cluster, accepting.directory));
+            let Some(Answer::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
+            assert_eq!((initiator.cluster, initiator.directory), (connecting.cluster, connecting.directory));
         }
     }
 
     #[test]
-    fn each_refusal_names_its_cause_at_both_ends() {
-        let greeting = Greeting::default;
+    fn both_sides_see_the_refusal_reason() {
+        let scenario = Greeting::default;
         let cluster = Uuid::from_u128(8);
-        Greeting { dialled: Myself { cluster: Some(cluster), ..broker(2) }, ..greeting() }
+        Greeting { dialled: Myself { cluster: Some(cluster), ..broker(2) }, ..scenario() }
             .is_refused(Refusal::Cluster(cluster));
-        Greeting { secrets: ["one", "another"], ..greeting() }.is_refused(Refusal::Secret);
-        Greeting { secrets: ["", "another"], ..greeting() }.is_refused(Refusal::Secret);
-        Greeting { dialled: broker(3), ..greeting() }.is_refused(Refusal::OtherNode(NodeId(3)));
-        Greeting { dialled: broker(1), ..greeting() }.is_refused(Refusal::OtherNode(NodeId(1)));
-        let dialled = Myself { incarnation: Uuid::nil(), ..broker(1) };
-        Greeting { dialled, ..greeting() }.is_refused(Refusal::SameNode(NodeId(1)));
-        let whom = Whom { node: None, core: CoreId(2) };
-        Greeting { whom, ..greeting() }.is_refused(Refusal::Core(2));
-        // The hello of a later version that has left this one behind.
-        let on_the_way: fn(usize, &mut Vec<u8>) = |nth, frame| {
+        Greeting { secrets: ["one", "another"], ..scenario() }.is_refused(Refusal::Secret);
+        Greeting { secrets: ["", "another"], ..scenario() }.is_refused(Refusal::Secret);
+        Greeting { dialled: broker(3), ..scenario() }.is_refused(Refusal::OtherNode(NodeId(3)));
+        Greeting { dialled: broker(1), ..scenario() }.is_refused(Refusal::OtherNode(NodeId(1)));
+        let accepting = Myself { incarnation: Uuid::nil(), ..broker(1) };
+        Greeting { dialled: accepting, ..scenario() }.is_refused(Refusal::SameNode(NodeId(1)));
+        let target = Whom { node: None, core: CoreId(2) };
+        Greeting { whom: target, ..scenario() }.is_refused(Refusal::Core(2));
+        // Simulate a newer release that no longer supports any of our versions.
+        let tamper: fn(usize, &mut Vec<u8>) = |nth, frame| {
             if nth == 1 {
                 frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[8, 9]);
             }
         };
-        Greeting { on_the_way, ..greeting() }.is_refused(Refusal::Protocol(Protocols::OURS));
+        Greeting { on_the_way: tamper, ..scenario() }.is_refused(Refusal::Protocol(Protocols::OURS));
     }
 
     #[test]
-    fn no_byte_can_be_changed_on_the_way() {
-        let (myself, secret) = (broker(2), Secret::new("the secret"));
-        let whom = Whom { node: Some(NodeId(2)), core: CoreId(0) };
-        // Both welcome each other, where this byte of the challenge, the hello or the welcome is another.
-        let agree = |spoilt: usize, at: usize| {
-            let mut dialling =
-                Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, whom, Uuid::from_u128(1));
-            let answering = Answering::new(Uuid::from_u128(2));
-            let spoil = |nth: usize, mut frame: Vec<u8>| {
-                if let Some(byte) = frame.get_mut(at).filter(|_| nth == spoilt) {
+    fn tampering_with_any_byte_fails_the_handshake() {
+        let (identity, secret) = (broker(2), Secret::new("the secret"));
+        let target = Whom { node: Some(NodeId(2)), core: CoreId(0) };
+        // Returns whether the handshake succeeds with one bit flipped in byte `at` of the chosen frame.
+        let succeeds = |tampered_frame: usize, at: usize| {
+            let mut outbound =
+                Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
+            let inbound = Answering::new(Uuid::from_u128(2));
+            let flip_bit = |nth: usize, mut frame: Vec<u8>| {
+                if let Some(byte) = frame.get_mut(at).filter(|_| nth == tampered_frame) {
                     *byte ^= 1;
                 }
                 frame
             };
-            let Ok(hello) = dialling.hello(&spoil(0, answering.challenge())) else { return false };
-            match answering.answer(&spoil(1, hello), &myself, &secret, WINDOW) {
-                Answer::Welcome(_, welcome) => dialling.answered(&spoil(2, welcome)).is_ok(),
+            let Ok(hello) = outbound.hello(&flip_bit(0, inbound.challenge())) else { return false };
+            match inbound.answer(&flip_bit(1, hello), &identity, &secret, WINDOW) {
+                Answer::Welcome(_, welcome) => outbound.answered(&flip_bit(2, welcome)).is_ok(),
                 _ => false,
             }
         };
         for (frame, bytes) in [(0, 18), (1, 128), (2, 85)] {
-            assert!(agree(frame, bytes), "frame {frame} is longer");
+            assert!(succeeds(frame, bytes), "frame {frame} is longer than expected");
             for at in 0..bytes {
-                assert!(!agree(frame, at), "byte {at} of frame {frame} was changed, and nobody saw it");
+                assert!(!succeeds(frame, at), "undetected change to byte {at} of frame {frame}");
             }
         }
     }
 
     #[test]
-    fn what_was_heard_proves_nothing_later() {
-        let (myself, secret) = (broker(2), Secret::new("the secret"));
-        let whom = Whom { node: Some(NodeId(2)), core: CoreId(0) };
-        let mut dialling = Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, whom, Uuid::from_u128(1));
-        let answering = Answering::new(Uuid::from_u128(2));
-        let hello = dialling.hello(&answering.challenge()).unwrap();
-        let Answer::Welcome(_, welcome) = answering.answer(&hello, &myself, &secret, WINDOW) else {
-            panic!("a sound hello")
+    fn replayed_frames_are_rejected() {
+        let (identity, secret) = (broker(2), Secret::new("the secret"));
+        let target = Whom { node: Some(NodeId(2)), core: CoreId(0) };
+        let mut outbound =
+            Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
+        let inbound = Answering::new(Uuid::from_u128(2));
+        let hello = outbound.hello(&inbound.challenge()).unwrap();
+        let Answer::Welcome(_, welcome) = inbound.answer(&hello, &identity, &secret, WINDOW) else {
+            panic!("a valid Hello was not accepted")
         };
-        let again = Answering::new(Uuid::from_u128(3)).answer(&hello, &myself, &secret, WINDOW);
-        assert!(matches!(again, Answer::Refuse(_, Refusal::Secret, _)), "{again:?}");
-        // The same broker dials again, and is answered with what was said before.
-        let mut next = Dialling::new(&broker(1), secret, CoreId(0), 2, whom, Uuid::from_u128(4));
+        let replayed = Answering::new(Uuid::from_u128(3)).answer(&hello, &identity, &secret, WINDOW);
+        assert!(matches!(replayed, Answer::Refuse(_, Refusal::Secret, _)), "{replayed:?}");
+        // The same broker reconnects and receives a replay of the earlier Welcome.
+        let mut next = Dialling::new(&broker(1), secret, CoreId(0), 2, target, Uuid::from_u128(4));
         next.hello(&Answering::new(Uuid::from_u128(2)).challenge()).unwrap();
         assert_eq!(next.answered(&welcome), Err(GreetError::Unproven));
     }
 
     #[test]
-    fn later_versions_may_say_more() {
-        let (myself, secret) = (broker(2), Secret::new("the secret"));
-        let answering = Answering::new(Uuid::from_u128(2));
-        let whom = Whom { node: None, core: CoreId(0) };
-        let dialling = Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, whom, Uuid::from_u128(1));
-        let hello = [encode_hello(&dialling.guest, dialling.nonce), b"and more".to_vec()].concat();
+    fn unknown_trailing_fields_are_ignored() {
+        let (identity, secret) = (broker(2), Secret::new("the secret"));
+        let inbound = Answering::new(Uuid::from_u128(2));
+        let target = Whom { node: None, core: CoreId(0) };
+        let outbound = Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
+        let hello = [encode_hello(&outbound.guest, outbound.nonce), b"and more".to_vec()].concat();
         let proof = secret.proof(Role::Dials, Uuid::from_u128(2).as_bytes(), &hello);
-        let answer = answering.answer(&with_proof(HELLO, &proof, &hello), &myself, &secret, WINDOW);
-        assert!(matches!(answer, Answer::Welcome(..)), "{answer:?}");
+        let outcome = inbound.answer(&with_proof(HELLO, &proof, &hello), &identity, &secret, WINDOW);
+        assert!(matches!(outcome, Answer::Welcome(..)), "{outcome:?}");
     }
 
     #[test]
-    fn who_is_no_broker_is_named() {
+    fn foreign_protocols_are_identified() {
         // ApiVersions 3 with the client id "kcat".
         let kafka = b"\0\x12\0\x03\0\0\0\x01\0\x04kcat\0\0";
-        let (myself, secret) = (broker(2), Secret::default());
-        let answer = |frame: &[u8]| Answering::new(Uuid::nil()).answer(frame, &myself, &secret, WINDOW);
-        assert_eq!(answer(kafka), Answer::Stranger(Stranger::Kafka));
-        assert_eq!(answer(b"hello"), Answer::Stranger(Stranger::Unknown));
+        let (identity, secret) = (broker(2), Secret::default());
+        let outcome = |frame: &[u8]| Answering::new(Uuid::nil()).answer(frame, &identity, &secret, WINDOW);
+        assert_eq!(outcome(kafka), Answer::Stranger(Stranger::Kafka));
+        assert_eq!(outcome(b"hello"), Answer::Stranger(Stranger::Unknown));
         assert_eq!(Stranger::of_length(*b"GET "), Stranger::Http);
         assert_eq!(Stranger::of_length([0x16, 3, 1, 2]), Stranger::Tls);
     }
 
     #[test]
-    fn a_newer_connection_takes_the_place_of_an_older_one() {
-        let whom = Whom { node: None, core: CoreId(0) };
-        let guest = |epoch, incarnation: u128, connection| {
-            let myself = Myself { epoch, incarnation: Uuid::from_u128(incarnation), ..broker(1) };
-            Dialling::new(&myself, Secret::default(), CoreId(0), connection, whom, Uuid::nil()).guest
+    fn newer_connection_supersedes_older_one() {
+        let target = Whom { node: None, core: CoreId(0) };
+        let initiator = |epoch, incarnation: u128, connection| {
+            let identity = Myself { epoch, incarnation: Uuid::from_u128(incarnation), ..broker(1) };
+            Dialling::new(&identity, Secret::default(), CoreId(0), connection, target, Uuid::nil()).guest
         };
         for (newer, older) in [
-            (guest(None, 1, 2), guest(None, 1, 1)),
-            (guest(Some(5), 2, 1), guest(Some(4), 1, 9)),
-            (guest(Some(5), 1, 1), guest(None, 1, 9)),
+            (initiator(None, 1, 2), initiator(None, 1, 1)),
+            (initiator(Some(5), 2, 1), initiator(Some(4), 1, 9)),
+            (initiator(Some(5), 1, 1), initiator(None, 1, 9)),
         ] {
             assert!(newer.is_newer_than(&older) && !older.is_newer_than(&newer), "{newer:?} and {older:?}");
         }

@@ -1,4 +1,4 @@
-//! A message on its way out: bytes of its own, or pieces that leave from where they lie.
+//! Outbound messages, which either own their bytes or refer to shared buffers that are sent without copying.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,20 +7,20 @@ use std::rc::Rc;
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 
-/// Bytes that lie in several places, and stay there as long as this lives.
+/// A payload spread over several buffers, which stay valid for the lifetime of this value.
 pub trait Pieces {
-    /// In order, the same each time.
+    /// Returns the buffers in order. Every call must return the same ones.
     fn pieces(&self) -> SmallVec<[&[u8]; 32]>;
 }
 
-/// A message, or a part of one. Clones share the bytes.
+/// An encoded message for another broker, or a part of one. Clones share the bytes.
 #[derive(Clone)]
 pub struct Message(Whose);
 
 #[derive(Clone)]
 enum Whose {
     Own(Bytes),
-    /// These bytes of all pieces together.
+    /// A byte range of the concatenated pieces.
     Lent(Rc<dyn Pieces>, Range<usize>),
 }
 
@@ -31,14 +31,14 @@ impl<B: Into<Bytes>> From<B> for Message {
 }
 
 impl Message {
-    /// All of these pieces. They are let go when the last part of the message is.
+    /// Creates a message from `pieces` without copying. They are released when the message's last part is dropped.
     #[must_use]
     pub fn of(pieces: Rc<dyn Pieces>) -> Message {
         let bytes = pieces.pieces().iter().map(|piece| piece.len()).sum();
         Message(Whose::Lent(pieces, 0..bytes))
     }
 
-    /// Its bytes.
+    /// Returns the length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         match &self.0 {
@@ -47,25 +47,25 @@ impl Message {
         }
     }
 
-    /// Whether it has none.
+    /// Whether the length is zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Takes so many bytes off its beginning.
+    /// Splits off and returns the first `bytes` bytes.
     pub(super) fn split_to(&mut self, bytes: usize) -> Message {
         Message(match &mut self.0 {
-            Whose::Own(own) => Whose::Own(own.split_to(bytes)),
+            Whose::Own(owned) => Whose::Own(owned.split_to(bytes)),
             Whose::Lent(pieces, range) => {
-                assert!(bytes <= range.len(), "{bytes} bytes of {}", range.len());
+                assert!(bytes <= range.len(), "cannot split {bytes} bytes off a message of {}", range.len());
                 range.start += bytes;
                 Whose::Lent(pieces.clone(), range.start - bytes..range.start)
             }
         })
     }
 
-    /// Where its bytes lie, in order.
+    /// Returns the slices that make up the message, in order.
     #[must_use]
     pub fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
         let (mut pieces, range) = match &self.0 {
@@ -74,7 +74,7 @@ impl Message {
         };
         let mut at = 0;
         for piece in &mut pieces {
-            let within = |place: usize| place.saturating_sub(at).min(piece.len());
+            let within = |position: usize| position.saturating_sub(at).min(piece.len());
             let kept = &piece[within(range.start)..within(range.end)];
             at += piece.len();
             *piece = kept;
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_any_size_are_the_pieces_where_they_lie_until_the_last_is_let_go() {
+    fn splitting_shares_buffers_until_the_last_part_is_dropped() {
         for size in 1..12 {
             let pieces = Rc::new(["one", "", "two", "three"]);
             let (mut message, mut parts) = (Message::of(pieces.clone()), Vec::new());

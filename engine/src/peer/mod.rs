@@ -1,29 +1,30 @@
-//! How brokers of a cluster greet each other, and what they say after that. Bytes in, bytes out: connections are behind
-//! [`crate::io::Network`], and `node` joins the two.
+//! The inter-broker transport protocol: handshake, framing and flow control.
 //!
-//! | file | decides |
+//! This module performs no I/O. `node` connects it to [`crate::io::Network`].
+//!
+//! | File | Contents |
 //! |---|---|
-//! | `handshake` | who may come in: one machine for the broker that dials, one for the one that is dialled |
-//! | `greeting` | the frames of the handshake |
-//! | `refusal` | why one turns the other away, in words for both logs |
-//! | `secret` | who knows the shared secret, without saying it |
-//! | `stranger` | what something that is no broker speaks |
-//! | `frame` | the frames that follow |
-//! | `message` | what is sent, from where it lies |
-//! | `window` | how much may be under way and wait; how large messages travel |
+//! | `handshake` | the state machines of the connecting and the accepting broker |
+//! | `handshake_frames` | the encoding of handshake frames |
+//! | `refusal` | the reasons for refusing a connection |
+//! | `secret` | authentication with the shared secret |
+//! | `foreign_protocol` | recognizing clients that connected to the wrong port |
+//! | `frame` | the frames that follow the handshake |
+//! | `message` | zero-copy outbound messages |
+//! | `window` | flow control, and splitting and reassembly of large messages |
 //!
 //! ```text
-//!  dials                                        is dialled
-//!    │ ◀───────────────────── Challenge{nonce} ── │
-//!    │ ── Hello{who, whom, nonce, proof} ───────▶ │   refuses: Refused{why}, and closes
-//!    │ ◀──────────── Welcome{who, window, proof} ─ │
-//!    │ ── Part{number, bytes}, Probe ───────────▶ │
-//!    │ ◀──────────────────────────── Ack{through} ─ │
+//!  connecting broker                           accepting broker
+//!     │ ◀─────────────────────── Challenge{nonce} ── │
+//!     │ ── Hello{identity, target, nonce, proof} ──▶ │
+//!     │ ◀─────── Welcome{identity, window, proof} ── │   or Refused{reason}, then close
+//!     │ ── Part{number, bytes}, Probe ─────────────▶ │
+//!     │ ◀─────────────────────────── Ack{through} ── │
 //! ```
 //!
-//! Every frame begins with its kind and its version, a byte each. Those of the handshake never change their fields:
-//! later versions add some behind them, which earlier ones pass over, and what follows the handshake goes by the
-//! version of the protocol that both know.
+//! Every frame starts with one byte for its kind and one for its version. Existing handshake fields never change. Newer
+//! releases may append fields, which older releases ignore. After the handshake, both sides use the negotiated protocol
+//! version.
 
 mod frame;
 mod greeting;
@@ -43,7 +44,7 @@ pub use secret::Secret;
 pub use stranger::Stranger;
 pub use window::{Intake, MESSAGE_BYTES_MAX, PART_BYTES_MAX, Unsent, WINDOW_BYTES, Window};
 
-/// A frame that is not what it should be.
+/// A frame could not be decoded or violates the inter-broker protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("bytes that are no frame between brokers")]
+#[error("malformed inter-broker frame")]
 pub struct Malformed;

@@ -1,18 +1,18 @@
-//! Why a broker turns another away. Both log it, so the words suit both ends.
+//! The reasons for refusing an inter-broker connection. Both brokers log the same text, so it must suit either side.
 //!
-//! | u8 why | what | fields |
+//! | Code (u8) | Reason | Fields |
 //! |---|---|---|
-//! | 1 | no version in common | u8 first, u8 last that the refusing broker speaks |
-//! | 2 | another secret | |
-//! | 3 | another cluster | uuid of the refusing broker's |
-//! | 4 | the same node | i32 node |
-//! | 5 | not the node that was wanted | i32 node that it is |
+//! | 1 | no common protocol version | u8 oldest and u8 newest version of the accepting broker |
+//! | 2 | secret mismatch | |
+//! | 3 | cluster id mismatch | uuid cluster of the accepting broker |
+//! | 4 | both brokers have the same node id | i32 node |
+//! | 5 | the accepting broker is not the target | i32 node of the accepting broker |
 //! | 6 | no such core | u16 cores |
-//! | 7 | another broker has the id | i32 node |
-//! | 8 | a process with the same id and directory id is connected | i32 node |
-//! | 9 | the broker has no cluster yet | |
+//! | 7 | another broker uses the node id | i32 node |
+//! | 8 | a process with the same node id and directory id is connected | i32 node |
+//! | 9 | the accepting broker has no cluster yet | |
 //!
-//! A reason that is not in this table is one of a later version.
+//! Any other code comes from a newer release.
 
 use std::fmt;
 
@@ -22,28 +22,28 @@ use super::Malformed;
 use super::greeting::{Protocols, REFUSED, VERSION};
 use crate::base::NodeId;
 
-/// Why a broker that dialled was turned away.
+/// The reason why the accepting broker refused a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The one that was dialled speaks these versions of the protocol, and the other none of them.
+    /// The brokers have no protocol version in common. Contains the accepting broker's versions.
     Protocol(Protocols),
-    /// Their secrets differ.
+    /// The brokers have different shared secrets.
     Secret,
-    /// The one that was dialled is of this cluster, and the other is not.
+    /// The brokers belong to different clusters. Contains the accepting broker's cluster id.
     Cluster(Uuid),
-    /// Both have this id.
+    /// Both brokers have this node id.
     SameNode(NodeId),
-    /// At this address is this broker, and another one was wanted.
+    /// The accepting broker, which has this node id, is not the intended target.
     OtherNode(NodeId),
-    /// It has so many cores, and none of the number that was wanted.
+    /// The target core does not exist. Contains the accepting broker's number of cores.
     Core(u16),
-    /// A broker of the cluster that is there has this id, on another data directory.
+    /// A live broker with a different data directory already uses this node id.
     Taken(NodeId),
     /// Another process with this id and the same directory id is connected, so one of the two runs on a copy.
     Duplicate(NodeId),
     /// The accepting broker has an empty data directory and has not yet created or joined a cluster.
     Starting,
-    /// A reason that this version does not know, by its number.
+    /// A reason code that this release does not know.
     Later(u8),
 }
 
@@ -52,44 +52,44 @@ impl fmt::Display for Refusal {
         match self {
             Refusal::Protocol(Protocols { first, last }) => write!(
                 f,
-                "the dialled broker speaks versions {first} to {last} of the protocol between brokers, and the other \
-                 none of them: upgrade the older of the two"
+                "no common inter-broker protocol version (the accepting broker supports {first} to {last}): \
+                 upgrade the older broker"
             ),
             Refusal::Secret => f.write_str(
-                "the two have different secrets: set the same interbroker.secret on every broker of the cluster",
+                "the brokers have different secrets: set the same interbroker.secret on every broker of the cluster",
             ),
             Refusal::Cluster(cluster) => write!(
                 f,
-                "the dialled broker belongs to cluster {cluster}, and the other to another one: correct the address in \
+                "cluster id mismatch (the accepting broker belongs to cluster {cluster}): correct the address in \
                  controller.quorum.voters or controller.quorum.bootstrap.servers"
             ),
             Refusal::SameNode(node) => {
-                write!(f, "both have node.id={}: give one of them an id of its own", node.0)
+                write!(f, "both brokers have node.id={}: give each broker a unique node.id", node.0)
             }
             Refusal::OtherNode(node) => write!(
                 f,
-                "the dialled broker has node.id={}, and another one was wanted: correct its node.id, \
-                 or controller.quorum.voters",
+                "the accepting broker has node.id={}, but a different broker was expected at its address: correct \
+                 its node.id or controller.quorum.voters",
                 node.0
             ),
             Refusal::Core(cores) => {
-                write!(f, "the dialled broker runs on {cores} cores, and one beyond them was wanted")
+                write!(f, "the requested core does not exist: the accepting broker has {cores} cores")
             }
             Refusal::Taken(node) => write!(
                 f,
-                "a broker with node.id={} is there already, on another data directory: give one of them an id of its own, or stop \
-                 the other one first. If it has stopped and this persists, the metadata quorum has lost its majority: see \
-                 `ringlog cluster recover`",
+                "node.id={} is already in use by a broker with a different data directory: choose a unique node.id, \
+                 or stop the other broker first. If it has stopped and this persists, the metadata quorum has lost \
+                 its majority: see `ringlog cluster recover`",
                 node.0
             ),
             Refusal::Duplicate(node) => write!(
                 f,
-                "another process with node.id={} and the same directory id is still connected: if the data directory was copied, \
-                 stop the copy, or give it an empty directory and its own node.id",
+                "another process with node.id={} and the same directory id is still connected: if the data directory \
+                 was copied, stop the copy, or give it an empty directory and its own node.id",
                 node.0
             ),
-            Refusal::Starting => f.write_str("the dialled broker is starting and has no cluster yet"),
-            Refusal::Later(why) => write!(f, "for reason {why}, which only a newer version knows"),
+            Refusal::Starting => f.write_str("the accepting broker is starting and has no cluster yet"),
+            Refusal::Later(code) => write!(f, "unknown reason code {code}: see the accepting broker's log"),
         }
     }
 }
@@ -125,15 +125,15 @@ impl Refusal {
                 out.extend(node.0.to_be_bytes());
             }
             Refusal::Starting => out.push(9),
-            Refusal::Later(why) => out.push(why),
+            Refusal::Later(code) => out.push(code),
         }
         out
     }
 
     pub(super) fn decode(fields: &[u8]) -> Result<Refusal, Malformed> {
-        let (&why, fields) = fields.split_first().ok_or(Malformed)?;
+        let (&code, fields) = fields.split_first().ok_or(Malformed)?;
         let node = || fields.first_chunk().map(|n| NodeId(i32::from_be_bytes(*n))).ok_or(Malformed);
-        Ok(match why {
+        Ok(match code {
             1 => {
                 let [first, last] = *fields.first_chunk().ok_or(Malformed)?;
                 Refusal::Protocol(Protocols { first, last })
@@ -146,7 +146,7 @@ impl Refusal {
             7 => Refusal::Taken(node()?),
             8 => Refusal::Duplicate(node()?),
             9 => Refusal::Starting,
-            later => Refusal::Later(later),
+            unknown => Refusal::Later(unknown),
         })
     }
 }

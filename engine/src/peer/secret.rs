@@ -1,15 +1,17 @@
-//! The secret that the brokers of a cluster share. It never travels: each side proves that it knows it, over what both
-//! have just said, so that nothing heard on the way is of use to anybody later.
+//! Challenge-response authentication with the cluster's shared secret.
+//!
+//! The secret is never sent. Each side sends a proof: an HMAC over the handshake so far. The handshake includes nonces,
+//! so a captured proof cannot be replayed.
 
 use std::fmt;
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-/// Bytes of a proof.
+/// The size of a proof in bytes.
 pub(super) const PROOF_BYTES: usize = 32;
 
-/// What one side says. Each has a word of its own, so that neither can be answered with what it said itself.
+/// The side that produces a proof. Each side has its own label in the HMAC, which prevents reflection attacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
     Dials,
@@ -17,7 +19,7 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// Of one length, so that no two transcripts are the same bytes.
+    /// Returns the side's HMAC label. Both labels have the same length, which keeps the HMAC input unambiguous.
     fn word(self) -> &'static [u8; 16] {
         match self {
             Role::Dials => b"ringlog dials 1\n",
@@ -26,7 +28,7 @@ impl Role {
     }
 }
 
-/// What every broker of a cluster knows and nobody else does. Brokers without one share the empty secret.
+/// The value of `interbroker.secret` as an HMAC key. Brokers without that setting use the empty secret.
 #[derive(Clone)]
 pub struct Secret(Hmac<Sha256>);
 
@@ -43,25 +45,31 @@ impl Default for Secret {
 }
 
 impl Secret {
-    /// Of a text.
+    /// Creates the key from the configured text.
     #[must_use]
     pub fn new(text: &str) -> Secret {
         Secret(Hmac::new_from_slice(text.as_bytes()).expect("HMAC takes keys of any length"))
     }
 
-    /// HMAC-SHA-256 of the role and what was said: `heard` is of one length for each role.
-    pub(super) fn proof(&self, role: Role, heard: &[u8], said: &[u8]) -> [u8; PROOF_BYTES] {
-        self.over(role, heard, said).finalize().into_bytes().into()
+    /// Computes HMAC-SHA-256 over the role's label, `challenge` and `body`. `challenge` has a fixed length per role.
+    pub(super) fn proof(&self, role: Role, challenge: &[u8], body: &[u8]) -> [u8; PROOF_BYTES] {
+        self.over(role, challenge, body).finalize().into_bytes().into()
     }
 
-    /// Whether that proof is right, in a time that tells nothing of it.
-    pub(super) fn is_proven(&self, proof: &[u8; PROOF_BYTES], role: Role, heard: &[u8], said: &[u8]) -> bool {
-        self.over(role, heard, said).verify_slice(proof).is_ok()
+    /// Verifies a proof in constant time.
+    pub(super) fn is_proven(
+        &self,
+        proof: &[u8; PROOF_BYTES],
+        role: Role,
+        challenge: &[u8],
+        body: &[u8],
+    ) -> bool {
+        self.over(role, challenge, body).verify_slice(proof).is_ok()
     }
 
-    fn over(&self, role: Role, heard: &[u8], said: &[u8]) -> Hmac<Sha256> {
+    fn over(&self, role: Role, challenge: &[u8], body: &[u8]) -> Hmac<Sha256> {
         let mut mac = self.0.clone();
-        for part in [role.word(), heard, said] {
+        for part in [role.word(), challenge, body] {
             mac.update(part);
         }
         mac

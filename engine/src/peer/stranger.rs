@@ -1,33 +1,33 @@
-//! What something that is no broker speaks, for the log: most of them came to the wrong port.
+//! Identifies other protocols on the inter-broker port, so that the log can point to the correct port.
 
-/// A protocol that is not the one between brokers.
+/// The protocol of a peer that did not send an inter-broker handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Stranger {
-    /// A client's.
-    #[error(
-        "it speaks the Kafka protocol: clients connect to a port of `listeners`, this one is for brokers"
-    )]
+    /// The Kafka client protocol.
+    #[error("received a Kafka request on the inter-broker port: clients connect to a port of `listeners`")]
     Kafka,
-    /// A browser's, or that of a probe.
-    #[error("it speaks HTTP: pages are at the address of `admin.listen`, this port is for brokers")]
+    /// HTTP, typically from a browser or a health check.
+    #[error("received an HTTP request on the inter-broker port: use the address in `admin.listen`")]
     Http,
-    /// Encrypted.
-    #[error("it speaks TLS: brokers talk to each other in plain text")]
+    /// A TLS handshake.
+    #[error(
+        "received a TLS handshake on a plaintext inter-broker port: check the peer's address and TLS settings"
+    )]
     Tls,
-    /// Any other.
-    #[error("it does not speak as a broker does")]
+    /// An unrecognized protocol.
+    #[error("received data that is not an inter-broker handshake")]
     Unknown,
 }
 
 impl Stranger {
-    /// By the first frame of somebody who does not say Hello. Kafka's begins with the number of a request, below 256, in two
-    /// bytes; ours never with a zero.
+    /// Classifies a first frame that is not a Hello. A Kafka request starts with a two-byte API key below 256, so its
+    /// first byte is zero. Inter-broker frames never start with zero.
     #[must_use]
     pub fn of_frame(frame: &[u8]) -> Stranger {
         if frame.len() >= 8 && frame[0] == 0 { Stranger::Kafka } else { Stranger::Unknown }
     }
 
-    /// By the four bytes that would be the length of a frame, and a longer one than there can be.
+    /// Classifies a connection by its first four bytes, when they are too large to be a frame length.
     #[must_use]
     pub fn of_length(first: [u8; 4]) -> Stranger {
         match &first {

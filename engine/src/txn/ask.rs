@@ -1,128 +1,129 @@
-//! What clients ask of a coordinator, and what it wants done.
+//! The inputs and outputs of the transaction coordinator.
 
 use crate::base::{AppendId, Token};
 
-/// A producer as a client names it.
+/// A producer id and epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Producer {
-    /// Its id, at least 0.
+    /// The producer id. Never negative.
     pub id: i64,
-    /// Its epoch, at least 0.
+    /// The producer epoch. Never negative.
     pub epoch: i16,
 }
 
-/// A request to a coordinator.
+/// A request to the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ask {
     /// The transactional id.
     pub transactional_id: String,
-    /// What is asked.
+    /// The operation to perform.
     pub what: What,
 }
 
-/// What is asked.
+/// An operation on a transactional id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum What {
-    /// A producer begins (InitProducerId): who had the id before is fenced, and what it left open is aborted.
+    /// InitProducerId: fences the previous producer of the transactional id and aborts its open transaction.
     Begin {
-        /// How long a transaction may take, ms.
+        /// The transaction timeout in milliseconds.
         timeout_ms: i32,
-        /// Who it was before, if it goes on after an error (KIP-360).
+        /// The producer's current id and epoch, if it is recovering from an error (KIP-360).
         known: Option<Producer>,
-        /// A producer id that nobody has, if one was needed before.
+        /// An unused producer id, supplied when retrying after [`TransactionError::NeedsProducerId`].
         fresh: Option<i64>,
     },
-    /// Partitions are written to in the transaction.
+    /// AddPartitionsToTxn: adds partitions to the transaction, starting one if necessary.
     Add {
-        /// Who says so.
+        /// The requesting producer.
         producer: Producer,
-        /// Topics and partitions.
+        /// The topic names and partition indexes to add.
         partitions: Vec<(String, i32)>,
-        /// Whether each end of its transactions gives the client another epoch (KIP-890).
+        /// Whether the client expects an epoch bump at the end of each transaction (KIP-890).
         bumps: bool,
     },
-    /// Nothing: the coordinator says once more what it knows, and so shows that no other one has taken over.
+    /// Rewrites the current state unchanged. A successful write proves that no other coordinator has taken over.
     Attest,
-    /// The transaction ends (EndTxn).
+    /// EndTxn: commits or aborts the transaction.
     End {
-        /// Who says so.
+        /// The requesting producer.
         producer: Producer,
-        /// Whether it is committed, else aborted.
+        /// True to commit, false to abort.
         committed: bool,
-        /// Whether that gives the client another epoch (KIP-890).
+        /// Whether to bump the producer epoch (KIP-890).
         bumps: bool,
-        /// A producer id that nobody has, if one was needed before.
+        /// An unused producer id, supplied when retrying after [`TransactionError::NeedsProducerId`].
         fresh: Option<i64>,
     },
 }
 
-/// The producer as it is from now on, or why not.
+/// The result of a request. On success, the id and epoch that the producer must use next.
 pub type Answer = Result<Producer, TransactionError>;
 
-/// Why an ask is refused.
+/// The reason why a transaction request failed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum TransactionError {
     /// INVALID_REQUEST (42).
-    #[error("no transactional id, or one that is too long")]
+    #[error("the transactional id is empty or too long")]
     InvalidRequest,
     /// INVALID_TRANSACTION_TIMEOUT (50).
-    #[error("the time-out is not positive, or longer than transaction.max.timeout.ms")]
+    #[error("the transaction timeout must be positive and at most transaction.max.timeout.ms")]
     InvalidTransactionTimeout,
     /// INVALID_PRODUCER_ID_MAPPING (49).
-    #[error("the transactional id belongs to another producer")]
+    #[error("the producer id is not assigned to this transactional id")]
     InvalidProducerIdMapping,
     /// PRODUCER_FENCED (90).
-    #[error("a newer producer has the transactional id")]
+    #[error("the producer was fenced by a newer producer with the same transactional id")]
     ProducerFenced,
-    /// CONCURRENT_TRANSACTIONS (51): ask again.
-    #[error("the transaction before is not over yet")]
+    /// CONCURRENT_TRANSACTIONS (51). The client should retry.
+    #[error("the previous transaction is still completing; retry the request")]
     ConcurrentTransactions,
     /// INVALID_TXN_STATE (48).
-    #[error("the transaction is not in a state that allows it")]
+    #[error("the operation is not valid in the current transaction state")]
     InvalidTxnState,
     /// TRANSACTION_ABORTABLE (120).
     #[error("the partition is not part of the transaction")]
     TransactionAbortable,
-    /// COORDINATOR_NOT_AVAILABLE (15): too much is kept already.
-    #[error("the coordinator is full")]
+    /// COORDINATOR_NOT_AVAILABLE (15). The coordinator is at capacity.
+    #[error("the transaction coordinator is at capacity")]
     CoordinatorNotAvailable,
-    /// NOT_COORDINATOR (16): what was decided could not be made safe.
-    #[error("another broker coordinates it")]
+    /// NOT_COORDINATOR (16). The state change could not be made durable.
+    #[error("this broker is not the coordinator for the transactional id")]
     NotCoordinator,
-    /// UNKNOWN_SERVER_ERROR (−1): the record is larger than a batch may be.
+    /// UNKNOWN_SERVER_ERROR (−1). The state record would exceed the maximum batch size.
     #[error("the transaction has too many partitions")]
     UnknownServerError,
-    /// Nothing that a client hears: ask again with a producer id that nobody has.
-    #[error("it takes a new producer id")]
+    /// Internal and never sent to clients. The caller must allocate a producer id and repeat the request with it.
+    #[error("a new producer id must be allocated")]
     NeedsProducerId,
 }
 
-/// A record: key, and value or its end.
+/// The key and value of a state record. A value of `None` is a tombstone.
 pub(super) type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// What a coordinator wants done.
+/// An action that the coordinator's caller must perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Answer a request.
+    /// Respond to the request with this token.
     Answer(Token, Answer),
-    /// Append records to the coordinator's partition, and say with [`Coordinator::appended`](super::Coordinator::appended) what became
-    /// of them.
+    /// Append records to the coordinator's partition, then report the result with
+    /// [`on_appended`](super::TxnCoordinator::on_appended).
     Append(AppendId, Vec<Record>),
-    /// End a transaction in each of its partitions, and say with [`Coordinator::ended`](super::Coordinator::ended) that it is done.
+    /// Write a transaction's markers to all its partitions, then call
+    /// [`on_markers_written`](super::TxnCoordinator::on_markers_written).
     End(Ending),
 }
 
-/// How a transaction ends.
+/// The commit or abort markers to write for one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ending {
     /// The transactional id.
     pub transactional_id: String,
-    /// Its producer, with the epoch that it has from now on.
+    /// The producer id and epoch for the markers, after any epoch bump.
     pub producer: Producer,
-    /// Whether it is committed, else aborted.
+    /// True for a commit, false for an abort.
     pub committed: bool,
-    /// The `transaction.version` under which it ends: 2 if that always raises the epoch.
+    /// The `transaction.version` that applies to the markers. Version 2 requires them to bump the epoch.
     pub version: i8,
-    /// Where: topics and partitions. May be none.
+    /// The topic names and partition indexes to write to. May be empty.
     pub partitions: Vec<(String, i32)>,
 }

@@ -1,4 +1,4 @@
-//! All transactional ids of one partition of `__transaction_state`.
+//! The transaction coordinator for one partition of `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,47 +13,47 @@ use super::stored;
 use crate::base::{AppendId, Bug, Instant, Now, Token, WallMs, planted};
 use crate::config::TransactionSettings;
 
-/// Longest transactional id, bytes: it stands in a record's key and in answers.
+/// Maximum length of a transactional id in bytes. The id must fit in a record key and in responses.
 const ID_BYTES_MAX: usize = 32_000;
 
-/// Transactional ids that one coordinator keeps at most; a further one is answered COORDINATOR_NOT_AVAILABLE.
+/// Maximum number of transactional ids per coordinator. Further ids get COORDINATOR_NOT_AVAILABLE.
 const IDS_MAX: usize = 100_000;
 
-/// Requests that wait for the change of one id; further ones are answered CONCURRENT_TRANSACTIONS.
+/// Maximum number of queued requests per transactional id. Further requests get CONCURRENT_TRANSACTIONS.
 const WAITING_PER_ID_MAX: usize = 256;
 
-/// How long one waits at most until it is answered so.
+/// How long a request may stay queued before it fails with CONCURRENT_TRANSACTIONS.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// When an end that could not be written down is tried again.
+/// The delay before completing a transaction is retried after a failed append.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Ids that are forgotten at a time.
+/// Maximum number of transactional ids removed in one expiration pass.
 const FORGOTTEN_MAX: usize = 10_000;
 
-/// What a replayed record was.
+/// The result of replaying one state record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Replayed {
-    /// It says what a transactional id is.
+    /// The record updated or removed a transactional id.
     Applied,
-    /// A newer broker's record, of this key version; left alone.
+    /// The record was skipped because it has this unknown key version, written by a newer release.
     Unknown(i16),
 }
 
-/// What is known of an id, and who asks about it.
+/// The state, queued requests and deadlines of one transactional id.
 #[derive(Debug, Default)]
 struct Entry {
-    /// As it is durable; `None` before its first record is.
+    /// The durable state, or `None` until the first record is durable.
     now: Option<Transaction>,
-    /// A record is on its way.
+    /// Whether an append for this id is in flight.
     is_changing: bool,
-    /// In the order in which they came.
+    /// The queued requests in arrival order.
     waiting: VecDeque<Waiting>,
-    /// When its open transaction has taken too long.
+    /// When the open transaction times out.
     overdue: Option<Instant>,
-    /// When its end is tried again.
+    /// When to retry completing the transaction.
     again: Option<Instant>,
-    /// When it is looked at next.
+    /// The deadline under which this id is registered in `timers`.
     timer: Option<Instant>,
 }
 
@@ -64,16 +64,16 @@ struct Waiting {
     until: Instant,
 }
 
-/// What happens when a record is durable.
+/// A state transition that takes effect once its record is durable.
 #[derive(Debug)]
 struct After {
     id: String,
-    /// `None`: it is forgotten.
+    /// The new state, or `None` to remove the id.
     next: Option<Transaction>,
     answer: Option<Token>,
-    /// What is answered, if not what it is then.
+    /// The response to send. Defaults to the producer id and epoch of the new state.
     says: Option<Answer>,
-    /// Asked again behind it.
+    /// A request to process again after the transition.
     again: Option<(Token, Ask)>,
 }
 
@@ -83,8 +83,10 @@ impl After {
     }
 }
 
-/// The transactional ids of one partition. Replay every record, say [`Coordinator::loaded`], then ask; call [`Coordinator::tick`] about
-/// ten times a second.
+/// Manages the transactional ids of one partition of `__transaction_state`.
+///
+/// Replay every record of the partition and call [`Self::on_loaded`] before submitting requests. Then call
+/// [`Self::tick`] about ten times per second.
 #[derive(Debug)]
 pub struct Coordinator {
     settings: TransactionSettings,
@@ -93,17 +95,17 @@ pub struct Coordinator {
     entries: BTreeMap<String, Entry>,
     appends: VecDeque<(AppendId, After)>,
     appended: u64,
-    /// One for each id at most.
+    /// The earliest deadline of each id that has one.
     timers: BTreeSet<(Instant, String)>,
 }
 
 impl Coordinator {
-    /// A coordinator that knows no id, in a cluster of that `transaction.version`.
+    /// Creates an empty coordinator. `txn_version` is the cluster's `transaction.version`.
     #[must_use]
-    pub fn new(settings: TransactionSettings, level: i16) -> Coordinator {
+    pub fn new(settings: TransactionSettings, txn_version: i16) -> Coordinator {
         Coordinator {
             settings,
-            level,
+            level: txn_version,
             entries: BTreeMap::new(),
             appends: VecDeque::new(),
             appended: 0,
@@ -111,28 +113,28 @@ impl Coordinator {
         }
     }
 
-    /// Settings and `transaction.version` may be others now.
-    pub fn follow(&mut self, settings: TransactionSettings, level: i16) {
-        (self.settings, self.level) = (settings, level);
+    /// Applies changed settings or a changed `transaction.version`.
+    pub fn follow(&mut self, settings: TransactionSettings, txn_version: i16) {
+        (self.settings, self.level) = (settings, txn_version);
     }
 
-    // What there is.
+    // Queries.
 
-    /// Every id, and what is durable of it.
+    /// Iterates over all transactional ids and their durable state.
     pub fn list(&self) -> impl Iterator<Item = (&str, &Transaction)> {
         self.entries.iter().filter_map(|(id, entry)| Some((id.as_str(), entry.now.as_ref()?)))
     }
 
-    /// What is durable of an id.
+    /// Returns the durable state of a transactional id.
     #[must_use]
     pub fn describe(&self, transactional_id: &str) -> Option<&Transaction> {
         self.entries.get(transactional_id)?.now.as_ref()
     }
 
-    /// For each partition whether it is part of the producer's open transaction.
+    /// Returns, for each partition, whether it is part of the producer's open transaction.
     ///
     /// # Errors
-    /// The id is another producer's, or the transaction is just being ended.
+    /// If the producer id or epoch does not match, or the transaction is completing.
     pub fn verify(
         &self,
         transactional_id: &str,
@@ -142,24 +144,24 @@ impl Coordinator {
         moves::verify(self.describe(transactional_id), producer, partitions)
     }
 
-    // What was.
+    // Loading.
 
-    /// A record of the partition, in its order.
+    /// Applies one record of the state partition. Records must be replayed in log order.
     ///
     /// # Errors
-    /// [`DecodeError`] for a record that is none of ours.
+    /// [`DecodeError`] if the record is not a valid transaction state record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Replayed, DecodeError> {
         let key = match TransactionKey::from_bytes(key)? {
             Ok(key) => key,
             Err(version) => return Ok(Replayed::Unknown(version)),
         };
-        let now = match value {
+        let durable = match value {
             Some(value) => stored::read(value)?,
             None => None,
         };
-        match now {
-            Some(now) => {
-                let entry = Entry { now: Some(now), ..Entry::default() };
+        match durable {
+            Some(durable) => {
+                let entry = Entry { now: Some(durable), ..Entry::default() };
                 self.entries.insert(key.transactional_id.to_owned(), entry);
             }
             None => drop(self.entries.remove(key.transactional_id)),
@@ -167,7 +169,7 @@ impl Coordinator {
         Ok(Replayed::Applied)
     }
 
-    /// Everything is replayed: what was decided to end does so, and what is open has as long as it had left.
+    /// Finishes loading. Resumes prepared commits and aborts, and gives open transactions the rest of their timeout.
     pub fn loaded(&mut self, now: Now, out: &mut Vec<Effect>) {
         if planted(Bug::ForgetDecidedEnds) {
             return;
@@ -177,12 +179,12 @@ impl Coordinator {
         }
     }
 
-    // What is asked.
+    // Requests.
 
-    /// A request. The answer comes as an effect, now or later.
-    pub fn ask(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) {
-        let id = &ask.transactional_id;
-        let refused = match ask.what {
+    /// Handles a request. The response is emitted as an effect, by this call or a later one.
+    pub fn ask(&mut self, now: Now, token: Token, request: Ask, out: &mut Vec<Effect>) {
+        let id = &request.transactional_id;
+        let rejection = match request.what {
             _ if id.is_empty() || id.len() > ID_BYTES_MAX => Some(TransactionError::InvalidRequest),
             What::Begin { timeout_ms, .. } if !(1..=self.settings.timeout_ms_max).contains(&timeout_ms) => {
                 Some(TransactionError::InvalidTransactionTimeout)
@@ -192,68 +194,72 @@ impl Coordinator {
             }
             _ => None,
         };
-        if let Some(error) = refused {
+        if let Some(error) = rejection {
             return out.push(Effect::Answer(token, Err(error)));
         }
-        // Who came before is served before.
+        // Requests for one id are processed in arrival order.
         if self.entries.get(id).is_some_and(|entry| entry.is_changing || !entry.waiting.is_empty()) {
-            let until = now.mono.after(PATIENCE);
-            return self.wait(Waiting { token, ask, until }, out);
+            let deadline = now.mono.after(PATIENCE);
+            return self.wait(Waiting { token, ask: request, until: deadline }, out);
         }
-        self.decide(now, Waiting { token, ask, until: now.mono.after(PATIENCE) }, out);
+        self.decide(now, Waiting { token, ask: request, until: now.mono.after(PATIENCE) }, out);
     }
 
     fn decide(&mut self, now: Now, waiting: Waiting, out: &mut Vec<Effect>) {
-        let Waiting { token, ask, until } = waiting;
-        let old = self.entries.get(&ask.transactional_id).and_then(|entry| entry.now.as_ref());
-        let (level, now_ms) = (self.level, now.wall.0);
-        let made = match &ask.what {
-            &What::Begin { timeout_ms, known, fresh } => {
-                moves::begin(old, Begin { timeout_ms, known, fresh }, level, now_ms)
-            }
-            What::Add { producer, partitions, bumps } => {
-                moves::add(old, *producer, partitions, *bumps, now_ms)
+        let Waiting { token, ask: request, until: deadline } = waiting;
+        let old = self.entries.get(&request.transactional_id).and_then(|entry| entry.now.as_ref());
+        let (txn_version, now_ms) = (self.level, now.wall.0);
+        let transition = match &request.what {
+            &What::Begin { timeout_ms, known: expected, fresh: new_producer_id } => moves::begin(
+                old,
+                Begin { timeout_ms, known: expected, fresh: new_producer_id },
+                txn_version,
+                now_ms,
+            ),
+            What::Add { producer, partitions, bumps: bump_epoch } => {
+                moves::add(old, *producer, partitions, *bump_epoch, now_ms)
             }
             What::Attest => {
-                let known = old.map(|old| Move::Stays(Ok(old.producer())));
-                known.ok_or(TransactionError::InvalidProducerIdMapping)
+                let unchanged = old.map(|old| Move::Stays(Ok(old.producer())));
+                unchanged.ok_or(TransactionError::InvalidProducerIdMapping)
             }
             &What::End { producer, committed, bumps: false, .. } => {
                 moves::end(old, producer, committed, now_ms)
             }
-            &What::End { producer, committed, bumps: true, fresh } => {
-                moves::end_and_bump(old, producer, committed, fresh, now_ms)
+            &What::End { producer, committed, bumps: true, fresh: new_producer_id } => {
+                moves::end_and_bump(old, producer, committed, new_producer_id, now_ms)
             }
         };
-        let id = ask.transactional_id.clone();
-        let says = match made {
+        let id = request.transactional_id.clone();
+        let response = match transition {
             Err(error @ TransactionError::NeedsProducerId) => {
                 return out.push(Effect::Answer(token, Err(error)));
             }
-            Ok(Move::Waits) => return self.wait(Waiting { token, ask, until }, out),
+            Ok(Move::Waits) => return self.wait(Waiting { token, ask: request, until: deadline }, out),
             Ok(Move::Becomes(next)) => {
-                let after = After::becomes(id, Some(next));
-                return self.change(After { answer: Some(token), ..after }, out);
+                let pending = After::becomes(id, Some(next));
+                return self.change(After { answer: Some(token), ..pending }, out);
             }
             Ok(Move::AbortsFirst(next)) => {
-                let after = After::becomes(id, Some(next));
-                return self.change(After { again: Some((token, ask)), ..after }, out);
+                let pending = After::becomes(id, Some(next));
+                return self.change(After { again: Some((token, request)), ..pending }, out);
             }
             Err(error) => Err(error),
-            Ok(Move::Stays(answer)) => answer,
+            Ok(Move::Stays(response)) => response,
         };
-        // Another coordinator may have taken over, and know better: whoever can still write down what it knows is right.
-        let now = old.cloned();
-        if now.as_ref().is_some_and(|now| now.state.is_ending()) {
-            return self.wait(Waiting { token, ask, until }, out);
+        // This state is stale if another coordinator has taken over. Rewrite it before responding, even with an error,
+        // because only the current coordinator can append.
+        let current = old.cloned();
+        if current.as_ref().is_some_and(|current| current.state.is_ending()) {
+            return self.wait(Waiting { token, ask: request, until: deadline }, out);
         }
-        self.change(After { answer: Some(token), says: Some(says), ..After::becomes(id, now) }, out);
+        self.change(After { answer: Some(token), says: Some(response), ..After::becomes(id, current) }, out);
     }
 
-    /// It is decided again when its id has changed.
+    /// Queues a request until the pending transition of its transactional id completes.
     fn wait(&mut self, waiting: Waiting, out: &mut Vec<Effect>) {
         let id = waiting.ask.transactional_id.clone();
-        let entry = self.entries.get_mut(&id).expect("it changes");
+        let entry = self.entries.get_mut(&id).expect("an id in transition has an entry");
         if entry.waiting.len() >= WAITING_PER_ID_MAX {
             let busy = Err(TransactionError::ConcurrentTransactions);
             return out.push(Effect::Answer(waiting.token, busy));
@@ -262,17 +268,17 @@ impl Coordinator {
         self.set_timer(&id);
     }
 
-    fn change(&mut self, after: After, out: &mut Vec<Effect>) {
-        self.entries.entry(after.id.clone()).or_default().is_changing = true;
+    fn change(&mut self, pending: After, out: &mut Vec<Effect>) {
+        self.entries.entry(pending.id.clone()).or_default().is_changing = true;
         let id = AppendId(self.appended);
         self.appended += 1;
-        out.push(Effect::Append(id, vec![stored::record(&after.id, after.next.as_ref())]));
-        self.appends.push_back((id, after));
+        out.push(Effect::Append(id, vec![stored::record(&pending.id, pending.next.as_ref())]));
+        self.appends.push_back((id, pending));
     }
 
-    // What happened.
+    // Completions.
 
-    /// An append is durable, or failed. Called in the order of the appends.
+    /// Handles the result of an append. Results must be reported in the order of the appends.
     ///
     /// # Panics
     /// If appends are reported out of order.
@@ -283,34 +289,36 @@ impl Coordinator {
         result: Result<(), TransactionError>,
         out: &mut Vec<Effect>,
     ) {
-        let (next, After { id: name, next: becomes, answer, says, again }) =
-            self.appends.pop_front().expect("an append that waits");
-        assert_eq!(next, id, "appends become durable in order");
-        let entry = self.entries.get_mut(&name).expect("it stays while it changes");
+        let (next, After { id: name, next: new_state, answer: respond_to, says: response, again: retry }) =
+            self.appends.pop_front().expect("an append is pending");
+        assert_eq!(next, id, "appends must complete in order");
+        let entry = self.entries.get_mut(&name).expect("an id with a pending append has an entry");
         entry.is_changing = false;
-        if let Some((token, ask)) = again {
+        if let Some((token, request)) = retry {
             match result {
                 Ok(()) => {
-                    let until = now.mono.after(PATIENCE);
-                    entry.waiting.push_front(Waiting { token, ask, until });
+                    let deadline = now.mono.after(PATIENCE);
+                    entry.waiting.push_front(Waiting { token, ask: request, until: deadline });
                 }
                 Err(error) => out.push(Effect::Answer(token, Err(error))),
             }
         }
         if result.is_ok() {
-            entry.now = becomes;
+            entry.now = new_state;
         }
-        if let Some(token) = answer {
-            // What ends is told who it is afterwards: it begins its next transaction with that.
-            let told = |now: &Transaction| match now.state.is_ending() {
-                true => now.completed(now.updated_ms).producer(),
-                false => now.producer(),
+        if let Some(token) = respond_to {
+            // EndTxn returns the id and epoch that apply after completion, because the producer starts its next
+            // transaction with them.
+            let next_producer = |txn: &Transaction| match txn.state.is_ending() {
+                true => txn.completed(txn.updated_ms).producer(),
+                false => txn.producer(),
             };
-            let is_now = || Ok(entry.now.as_ref().map(told).expect("nobody asks to forget"));
-            let answer: Answer = result.and_then(|()| says.unwrap_or_else(is_now));
-            out.push(Effect::Answer(token, answer));
+            let default_response =
+                || Ok(entry.now.as_ref().map(next_producer).expect("requests never remove an id"));
+            let outcome: Answer = result.and_then(|()| response.unwrap_or_else(default_response));
+            out.push(Effect::Answer(token, outcome));
         }
-        if result.is_err() && entry.now.as_ref().is_some_and(|now| now.state.is_ending()) {
+        if result.is_err() && entry.now.as_ref().is_some_and(|txn| txn.state.is_ending()) {
             entry.again = Some(now.mono.after(AGAIN));
             self.set_timer(&name);
         } else {
@@ -318,65 +326,66 @@ impl Coordinator {
         }
     }
 
-    /// A transaction has ended in each of its partitions.
+    /// Completes a transaction whose markers have been written to all its partitions.
     pub fn ended(&mut self, now: Now, transactional_id: &str, producer: Producer, out: &mut Vec<Effect>) {
         let Some(entry) = self.entries.get(transactional_id).filter(|entry| !entry.is_changing) else {
             return;
         };
-        let ending = entry.now.as_ref().filter(|now| now.state.is_ending() && now.producer() == producer);
-        if let Some(ending) = ending {
-            let next = Some(ending.completed(now.wall.0));
+        let prepared = entry.now.as_ref().filter(|txn| txn.state.is_ending() && txn.producer() == producer);
+        if let Some(prepared) = prepared {
+            let next = Some(prepared.completed(now.wall.0));
             self.change(After::becomes(transactional_id.to_owned(), next), out);
         }
     }
 
-    /// An id has changed: what follows from what it is now, and then who waited for it.
+    /// Acts on an id's current state: starts the transaction timeout or requests markers, then processes queued
+    /// requests.
     fn settled(&mut self, now: Now, id: &str, out: &mut Vec<Effect>) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.again = None;
         match &entry.now {
             Some(open) if open.state == State::Ongoing => {
                 if entry.overdue.is_none() {
-                    let whole = Duration::from_millis(open.timeout_ms.max(0).unsigned_abs().into());
-                    let passed = now.wall.0.saturating_sub(open.started_ms).max(0).unsigned_abs();
-                    let left = whole.saturating_sub(Duration::from_millis(passed));
-                    entry.overdue = Some(now.mono.after(left));
+                    let timeout = Duration::from_millis(open.timeout_ms.max(0).unsigned_abs().into());
+                    let elapsed = now.wall.0.saturating_sub(open.started_ms).max(0).unsigned_abs();
+                    let remaining = timeout.saturating_sub(Duration::from_millis(elapsed));
+                    entry.overdue = Some(now.mono.after(remaining));
                 }
             }
             other => {
                 entry.overdue = None;
-                if let Some(ending) = other.as_ref().and_then(|now| now.ending(id)) {
-                    out.push(Effect::End(ending));
+                if let Some(markers) = other.as_ref().and_then(|txn| txn.ending(id)) {
+                    out.push(Effect::End(markers));
                 }
             }
         }
         while let Some(entry) = self.entries.get_mut(id)
             && !entry.is_changing
-            && !entry.now.as_ref().is_some_and(|now| now.state.is_ending())
+            && !entry.now.as_ref().is_some_and(|txn| txn.state.is_ending())
             && let Some(next) = entry.waiting.pop_front()
         {
             self.decide(now, next, out);
         }
         if self.entries.get(id).is_some_and(|e| e.now.is_none() && !e.is_changing)
-            && let Some(at) = self.entries.remove(id).and_then(|gone| gone.timer)
+            && let Some(at) = self.entries.remove(id).and_then(|removed| removed.timer)
         {
             self.timers.remove(&(at, id.to_owned()));
         }
         self.set_timer(id);
     }
 
-    // Time.
+    // Timers.
 
-    /// When the next transaction has taken too long, or somebody has waited for long enough; `None` while nothing is to happen.
+    /// Returns the time of the next transaction timeout, request timeout or retry, if there is one.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Time passes.
+    /// Handles all deadlines that have passed.
     pub fn tick(&mut self, now: Now, out: &mut Vec<Effect>) {
         while self.next_deadline().is_some_and(|at| at <= now.mono) {
-            let (_, id) = self.timers.pop_first().expect("it was just seen");
+            let (_, id) = self.timers.pop_first().expect("a deadline implies a timer");
             self.look(now, &id, out);
             self.set_timer(&id);
         }
@@ -385,9 +394,9 @@ impl Coordinator {
     fn look(&mut self, now: Now, id: &str, out: &mut Vec<Effect>) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.timer = None;
-        let late = entry.waiting.iter().filter(|waiting| waiting.until <= now.mono);
+        let expired = entry.waiting.iter().filter(|waiting| waiting.until <= now.mono);
         let busy = Err(TransactionError::ConcurrentTransactions);
-        out.extend(late.map(|late| Effect::Answer(late.token, busy)));
+        out.extend(expired.map(|expired| Effect::Answer(expired.token, busy)));
         entry.waiting.retain(|waiting| waiting.until > now.mono);
         let Some(open) = entry.now.as_ref().filter(|_| !entry.is_changing) else { return };
         if entry.again.take_if(|at| *at <= now.mono).is_some() {
@@ -399,13 +408,13 @@ impl Coordinator {
         }
     }
 
-    /// Has an id looked at when the first of its times is over.
+    /// Sets an id's timer to its earliest deadline.
     fn set_timer(&mut self, id: &str) {
         let Some(entry) = self.entries.get_mut(id) else { return };
-        let overdue = entry.overdue.filter(|_| !entry.is_changing);
-        let waits = entry.waiting.iter().map(|waiting| waiting.until).min();
-        let again = entry.again.filter(|_| !entry.is_changing);
-        let next = [overdue, waits, again].into_iter().flatten().min();
+        let timeout_at = entry.overdue.filter(|_| !entry.is_changing);
+        let request_deadline = entry.waiting.iter().map(|waiting| waiting.until).min();
+        let retry_at = entry.again.filter(|_| !entry.is_changing);
+        let next = [timeout_at, request_deadline, retry_at].into_iter().flatten().min();
         if entry.timer != next {
             if let Some(before) = std::mem::replace(&mut entry.timer, next) {
                 self.timers.remove(&(before, id.to_owned()));
@@ -414,34 +423,36 @@ impl Coordinator {
         }
     }
 
-    /// Forgets ids that nobody has used for `transactional.id.expiration.ms`.
+    /// Removes ids that have been unused for `transactional.id.expiration.ms`.
     pub fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let kept = i64::try_from(self.settings.id_expiration.as_millis()).unwrap_or(i64::MAX);
-        let is_old = |entry: &Entry, WallMs(now): WallMs| {
+        let expiration_ms = i64::try_from(self.settings.id_expiration.as_millis()).unwrap_or(i64::MAX);
+        let is_expired = |entry: &Entry, WallMs(now): WallMs| {
             let is_idle = !entry.is_changing && entry.waiting.is_empty();
-            let rests = |state| matches!(state, State::Empty | State::CompleteCommit | State::CompleteAbort);
-            let last = entry.now.as_ref().filter(|_| is_idle).filter(|known| rests(known.state));
-            last.is_some_and(|known| now.saturating_sub(known.updated_ms) >= kept)
+            let can_expire =
+                |state| matches!(state, State::Empty | State::CompleteCommit | State::CompleteAbort);
+            let last = entry.now.as_ref().filter(|_| is_idle).filter(|txn| can_expire(txn.state));
+            last.is_some_and(|txn| now.saturating_sub(txn.updated_ms) >= expiration_ms)
         };
-        let old = self.entries.iter().filter(|(_, entry)| is_old(entry, now.wall)).map(|(id, _)| id.clone());
+        let old =
+            self.entries.iter().filter(|(_, entry)| is_expired(entry, now.wall)).map(|(id, _)| id.clone());
         for id in old.take(FORGOTTEN_MAX).collect::<Vec<_>>() {
             self.change(After::becomes(id, None), out);
         }
     }
 
-    /// Asserts what must hold between any two inputs.
+    /// Asserts the invariants that hold between calls.
     ///
     /// # Panics
-    /// If it does not.
+    /// If an invariant is violated.
     pub fn check(&self) {
         for (id, entry) in &self.entries {
-            let changes = self.appends.iter().filter(|(_, after)| after.id == *id).count();
-            assert_eq!(changes, usize::from(entry.is_changing), "one change of {id} at a time");
-            assert!(entry.now.is_some() || entry.is_changing, "nothing is known of {id}");
-            let is_ending = entry.now.as_ref().is_some_and(|now| now.state.is_ending());
+            let changes = self.appends.iter().filter(|(_, pending)| pending.id == *id).count();
+            assert_eq!(changes, usize::from(entry.is_changing), "{id}: wrong number of pending appends");
+            assert!(entry.now.is_some() || entry.is_changing, "{id}: no state and no pending append");
+            let is_ending = entry.now.as_ref().is_some_and(|txn| txn.state.is_ending());
             assert!(
                 entry.waiting.is_empty() || entry.is_changing || is_ending,
-                "{id}: they wait for nothing"
+                "{id}: requests are queued without a pending transition"
             );
             assert_eq!(entry.timer.is_some(), self.timers.iter().any(|(_, other)| other == id), "{id}");
         }

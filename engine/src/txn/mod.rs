@@ -1,27 +1,30 @@
-//! Transactions: which partitions a producer writes to at once, and how that ends (KIP-98, 360, 890).
+//! The transaction coordinator's state machine (KIP-98, KIP-360, KIP-890).
 //!
-//! One [`Coordinator`] owns the transactional ids of one partition of `__transaction_state`. It is told what clients ask ([`Ask`]) and
-//! what time it is, and pushes [`Effect`]s: answers, records that must be durable first, and ends that must be written to partitions.
-//! What a record changes, changes only when the record is durable, or is replayed.
+//! One [`TxnCoordinator`] owns the transactional ids of one partition of `__transaction_state`. It takes
+//! [`TxnRequest`]s and the current time, and emits [`TxnEffect`]s: responses, state records to append and markers to
+//! write. A state change takes effect only when its record is durable or is replayed.
 //!
 //! ```text
-//!             partitions are added         its producer, or the time-out, ends it         it is ended in each partition
-//!   Empty ──────────────────────▶ Ongoing ──────────────────▶ PrepareCommit/PrepareAbort ──────────▶ CompleteCommit/CompleteAbort
-//!     ▲                              ▲                                                                      │      │
-//!     │                              └────────────────────── partitions are added ──────────────────────────┘      │
-//!     └───────────────────────────────────────────── its producer begins anew ─────────────────────────────────────┘
+//!          add partitions          EndTxn or timeout                  markers written
+//!   Empty ───────────────▶ Ongoing ─────────────────▶ PrepareCommit ─────────────────▶ CompleteCommit
+//!     ▲                       ▲                       PrepareAbort                     CompleteAbort
+//!     │                       └─────────────────────── add partitions ─────────────────────┘   │
+//!     └─────────────────────────────────────────────── InitProducerId ─────────────────────────┘
 //! ```
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `ask` | what comes in and what goes out |
-//! | `state` | where a transaction stands, and what is known of a transactional id |
-//! | `stored` | that as a record |
-//! | `moves` | what an ask makes of it |
-//! | `coordinator` | all transactional ids of a partition: whose turn it is, replay, time |
+//! | `request` | requests, errors and effects |
+//! | `state` | the state of one transactional id |
+//! | `stored` | the encoding of that state as a record |
+//! | `transitions` | the state transition for each request |
+//! | `coordinator` | request ordering, replay and timeouts for all ids of a partition |
 //!
-//! Invariants: a transaction whose end is durable is ended everywhere, by whichever coordinator comes next; each end that its producer
-//! did not ask for raises the producer's epoch; an id has one change under way at most, and who asks meanwhile waits for it.
+//! Invariants:
+//!
+//! - Once a commit or abort decision is durable, this coordinator or a successor writes the markers to all partitions.
+//! - An abort that the producer did not request bumps the producer epoch.
+//! - A transactional id has at most one transition in flight. Requests that arrive meanwhile are queued.
 
 mod ask;
 mod coordinator;

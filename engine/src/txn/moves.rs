@@ -1,4 +1,4 @@
-//! What an ask makes of a transactional id. Nothing here remembers anything.
+//! Pure functions that compute the state transition for each transaction request.
 
 use std::collections::BTreeSet;
 
@@ -6,23 +6,23 @@ use super::ask::{Answer, Producer, TransactionError};
 use super::state::{BUMPS, EPOCH_LAST, EPOCH_RETIRED, NO_EPOCH, NOBODY, State, Transaction};
 use crate::base::{Site, buggify};
 
-/// What topics and partitions of one transaction may take in its record, bytes: each change of it writes all of them.
+/// Maximum size of a transaction's partition list in bytes. Every state change rewrites the whole list.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
 
-/// What becomes of it.
+/// The effect of a request on a transactional id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Move {
-    /// Nothing.
+    /// Keep the state and send this response.
     Stays(Answer),
-    /// This, and then its producer is told.
+    /// Persist this state, then respond.
     Becomes(Transaction),
-    /// What is open is aborted, and then the same is asked again.
+    /// Persist this state to abort the open transaction, then process the request again.
     AbortsFirst(Transaction),
-    /// What ends has to end first, and then the same is asked again.
+    /// Wait for the prepared commit or abort to complete, then process the request again.
     Waits,
 }
 
-/// What a producer says with a request to begin.
+/// The parameters of an InitProducerId request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Begin {
     pub(super) timeout_ms: i32,
@@ -30,17 +30,17 @@ pub(super) struct Begin {
     pub(super) fresh: Option<i64>,
 }
 
-/// A producer begins: InitProducerId with a transactional id. `level` is the cluster's `transaction.version`.
+/// Handles InitProducerId for a transactional id. `txn_version` is the cluster's `transaction.version`.
 pub(super) fn begin(
     old: Option<&Transaction>,
-    ask: Begin,
-    level: i16,
+    request: Begin,
+    txn_version: i16,
     now_ms: i64,
 ) -> Result<Move, TransactionError> {
-    let Begin { timeout_ms, known, fresh } = ask;
+    let Begin { timeout_ms, known: expected, fresh: new_producer_id } = request;
     let Some(old) = old else {
         return Ok(Move::Becomes(Transaction {
-            producer_id: fresh.ok_or(TransactionError::NeedsProducerId)?,
+            producer_id: new_producer_id.ok_or(TransactionError::NeedsProducerId)?,
             producer_epoch: if buggify(Site::HighProducerEpoch) { EPOCH_LAST - 2 } else { 0 },
             last_producer_epoch: NO_EPOCH,
             previous_producer_id: NOBODY,
@@ -53,20 +53,20 @@ pub(super) fn begin(
             client_version: 0,
         }));
     };
-    if let Some(known) = known {
-        // Who used its last epoch may not have heard yet that it has another id.
-        let was_renamed = known.id == old.previous_producer_id && known.epoch >= EPOCH_LAST;
-        if known.id != old.producer_id && !was_renamed {
+    if let Some(expected) = expected {
+        // A producer that exhausted its epochs may have missed the response with its new producer id.
+        let was_rotated = expected.id == old.previous_producer_id && expected.epoch >= EPOCH_LAST;
+        if expected.id != old.producer_id && !was_rotated {
             return Err(TransactionError::ProducerFenced);
         }
     }
     match old.state {
         State::PrepareCommit | State::PrepareAbort => return Ok(Move::Waits),
-        // Kafka lets an older epoch of the same producer abort what its successor has open.
-        State::Ongoing if known.is_some_and(|known| known != old.producer()) => {
+        // Unlike Kafka, do not let an older epoch of the same producer abort its successor's transaction.
+        State::Ongoing if expected.is_some_and(|expected| expected != old.producer()) => {
             return Err(TransactionError::ProducerFenced);
         }
-        State::Ongoing => return Ok(Move::AbortsFirst(fenced(old, level, now_ms))),
+        State::Ongoing => return Ok(Move::AbortsFirst(fenced(old, txn_version, now_ms))),
         _ => {}
     }
     let mut next = Transaction {
@@ -77,53 +77,53 @@ pub(super) fn begin(
         updated_ms: now_ms,
         ..old.clone()
     };
-    match known {
-        // It has not heard the answer to the same question.
-        Some(known) if known != old.producer() => {
-            if known.epoch != old.last_producer_epoch {
+    match expected {
+        // The producer may be retrying after a lost response.
+        Some(expected) if expected != old.producer() => {
+            if expected.epoch != old.last_producer_epoch {
                 return Err(TransactionError::ProducerFenced);
             }
             if old.producer_epoch != EPOCH_RETIRED {
                 return Ok(Move::Becomes(next));
             }
         }
-        Some(known) => next.last_producer_epoch = known.epoch,
+        Some(expected) => next.last_producer_epoch = expected.epoch,
         None => next.last_producer_epoch = NO_EPOCH,
     }
     if old.is_exhausted() {
-        next = next.rotated(fresh)?;
+        next = next.rotated(new_producer_id)?;
     } else {
         next.producer_epoch += 1;
     }
     Ok(Move::Becomes(next))
 }
 
-/// A transaction that its producer has not ended is aborted, and the producer has no say any more.
-pub(super) fn fenced(old: &Transaction, level: i16, now_ms: i64) -> Transaction {
+/// Returns the state that aborts an open transaction and fences its producer by bumping the epoch.
+pub(super) fn fenced(old: &Transaction, txn_version: i16, now_ms: i64) -> Transaction {
     Transaction {
         producer_epoch: old.producer_epoch.saturating_add(1),
-        // From version 2 on it may go on under the new epoch, unless somebody else begins.
-        last_producer_epoch: if level >= BUMPS { old.producer_epoch } else { NO_EPOCH },
+        // From version 2, the producer may recover with the new epoch unless another producer initializes first.
+        last_producer_epoch: if txn_version >= BUMPS { old.producer_epoch } else { NO_EPOCH },
         state: State::PrepareAbort,
         updated_ms: now_ms,
-        client_version: if level >= BUMPS { BUMPS } else { 0 },
+        client_version: if txn_version >= BUMPS { BUMPS } else { 0 },
         ..old.clone()
     }
 }
 
-/// Whether an id belongs to this producer as it is now.
+/// Checks that `producer` matches the transactional id's current producer id and epoch.
 fn check(old: Option<&Transaction>, producer: Producer) -> Result<&Transaction, TransactionError> {
     let old = old.filter(|old| old.producer_id == producer.id);
     let old = old.ok_or(TransactionError::InvalidProducerIdMapping)?;
     if old.producer_epoch == producer.epoch { Ok(old) } else { Err(TransactionError::ProducerFenced) }
 }
 
-/// Partitions are written to in the transaction.
+/// Handles AddPartitionsToTxn, starting a transaction if none is open.
 pub(super) fn add(
     old: Option<&Transaction>,
     producer: Producer,
     partitions: &[(String, i32)],
-    bumps: bool,
+    bump_epoch: bool,
     now_ms: i64,
 ) -> Result<Move, TransactionError> {
     let old = check(old, producer)?;
@@ -141,7 +141,7 @@ pub(super) fn add(
         state: State::Ongoing,
         started_ms: if is_open { old.started_ms } else { now_ms },
         updated_ms: now_ms,
-        client_version: if bumps { BUMPS } else { 0 },
+        client_version: if bump_epoch { BUMPS } else { 0 },
         ..old.clone()
     };
     next.partitions.extend(partitions.iter().cloned());
@@ -152,7 +152,7 @@ pub(super) fn add(
     Ok(Move::Becomes(next))
 }
 
-/// For each partition whether it is part of the producer's open transaction.
+/// Returns, for each partition, whether it is part of the producer's open transaction.
 pub(super) fn verify(
     old: Option<&Transaction>,
     producer: Producer,
@@ -165,8 +165,8 @@ pub(super) fn verify(
     Ok(partitions.iter().map(|partition| old.partitions.contains(partition)).collect())
 }
 
-/// A producer ends its transaction. Where that gives it no other epoch (before KIP-890), the same request cannot be told from the
-/// next one.
+/// Handles EndTxn without an epoch bump (before KIP-890). A delayed retry is then indistinguishable from the EndTxn of
+/// the next transaction.
 pub(super) fn end(
     old: Option<&Transaction>,
     producer: Producer,
@@ -186,7 +186,7 @@ pub(super) fn end(
     ended_before(old, committed)
 }
 
-/// What is said to who asks again for an end.
+/// Handles a retried EndTxn, which must request the same outcome as the original.
 fn ended_before(old: &Transaction, committed: bool) -> Result<Move, TransactionError> {
     match (old.state, committed) {
         (State::PrepareCommit, true) | (State::PrepareAbort, false) => Ok(Move::Waits),
@@ -195,34 +195,35 @@ fn ended_before(old: &Transaction, committed: bool) -> Result<Move, TransactionE
     }
 }
 
-/// The same where each end gives the producer another epoch (KIP-890).
+/// Handles EndTxn with an epoch bump (KIP-890).
 pub(super) fn end_and_bump(
     old: Option<&Transaction>,
     producer: Producer,
     committed: bool,
-    fresh: Option<i64>,
+    new_producer_id: Option<i64>,
     now_ms: i64,
 ) -> Result<Move, TransactionError> {
     let old = old.ok_or(TransactionError::InvalidProducerIdMapping)?;
-    // It asks again, for it has not heard the answer: by now it has the next epoch, or with its last one another id.
+    // Detect a retry after a lost response. The original request bumped the epoch or, at the last epoch, rotated the
+    // producer id.
     let was_bumped = old.client_version >= BUMPS
         && old.producer_id == producer.id
         && old.producer_epoch == producer.epoch.saturating_add(1);
-    let was_renamed = old.previous_producer_id == producer.id
+    let was_rotated = old.previous_producer_id == producer.id
         && producer.epoch >= EPOCH_LAST
         && old.producer_epoch == 0
         && !matches!(old.state, State::Ongoing | State::Empty);
-    if was_bumped && old.state != State::Ongoing && old.state != State::Empty || was_renamed {
+    if was_bumped && old.state != State::Ongoing && old.state != State::Empty || was_rotated {
         return match ended_before(old, committed)? {
-            // A timeout used up the last epoch, and had no new producer id at hand.
+            // A timeout used up the last epoch, and timeouts cannot allocate a new producer id.
             Move::Stays(_) if old.producer_epoch == EPOCH_RETIRED => {
-                Ok(Move::Becomes(Transaction { updated_ms: now_ms, ..old.clone() }.rotated(fresh)?))
+                Ok(Move::Becomes(Transaction { updated_ms: now_ms, ..old.clone() }.rotated(new_producer_id)?))
             }
             repeated => Ok(repeated),
         };
     }
     let old = check(Some(old), producer)?;
-    // To abort nothing is how a producer that failed gets its next epoch.
+    // An abort without an open transaction is allowed: a producer uses it to get a new epoch after an error.
     if old.state.is_ending() {
         return Err(TransactionError::ProducerFenced);
     }
@@ -230,7 +231,7 @@ pub(super) fn end_and_bump(
         return Err(TransactionError::InvalidTxnState);
     }
     let next_producer_id =
-        if old.is_exhausted() { fresh.ok_or(TransactionError::NeedsProducerId)? } else { NOBODY };
+        if old.is_exhausted() { new_producer_id.ok_or(TransactionError::NeedsProducerId)? } else { NOBODY };
     Ok(Move::Becomes(Transaction {
         producer_epoch: old.producer_epoch.saturating_add(1),
         last_producer_epoch: old.producer_epoch,

@@ -1,27 +1,26 @@
-//! What is known of a transactional id.
+//! The state of one transactional id.
 
 use std::collections::BTreeSet;
 
 use super::ask::{Ending, Producer, TransactionError};
 
-/// No producer id.
 pub(super) const NOBODY: i64 = -1;
 
-/// No epoch.
 pub(super) const NO_EPOCH: i16 = -1;
 
-/// A producer with this epoch gets no other: the next one is left for whoever has to fence it.
+/// The highest epoch given to a producer. The one above it is reserved for fencing that producer.
 pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
 
-/// The epoch of a producer id's final markers. It is never handed out and begins no transaction, but earlier releases did both.
+/// The epoch of a producer id's final markers. It is never given to a producer and cannot start a transaction, but
+/// state written by earlier releases may show both.
 pub(super) const EPOCH_RETIRED: i16 = i16::MAX;
 
-/// The `transaction.version` from which on each end raises the epoch (KIP-890).
+/// The first `transaction.version` in which every commit or abort bumps the producer epoch (KIP-890).
 pub(super) const BUMPS: i16 = 2;
 
-/// Where a transaction stands.
+/// The lifecycle state of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[expect(missing_docs, reason = "Kafka's own names; see the picture of the module")]
+#[expect(missing_docs, reason = "Kafka's state names; see the diagram in the module overview")]
 pub enum State {
     Empty,
     Ongoing,
@@ -34,7 +33,7 @@ pub enum State {
 }
 
 impl State {
-    /// All that Kafka has, by their numbers. Nothing stays in the last two here.
+    /// All of Kafka's states, indexed by their stored code. Ringlog never keeps an id in the last two.
     pub const ALL: [State; 8] = [
         State::Empty,
         State::Ongoing,
@@ -46,7 +45,7 @@ impl State {
         State::PrepareEpochFence,
     ];
 
-    /// Kafka's word for it.
+    /// Returns Kafka's name for the state.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -61,65 +60,65 @@ impl State {
         }
     }
 
-    /// The state of a word.
+    /// Parses Kafka's name for a state.
     #[must_use]
     pub fn named(name: &str) -> Option<State> {
         State::ALL.into_iter().find(|state| state.name() == name)
     }
 
-    /// Whether the transaction is being ended in its partitions.
+    /// Whether a commit or abort has been decided and its markers are being written.
     #[must_use]
     pub fn is_ending(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
 }
 
-/// What is known of a transactional id.
+/// The metadata of a transactional id: its producer, and its current or most recent transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transaction {
-    /// Its producer, at least 0.
+    /// The current producer id. Never negative.
     pub producer_id: i64,
-    /// The producer's epoch, at least 0.
+    /// The current producer epoch. Never negative.
     pub producer_epoch: i16,
-    /// The epoch before, if the producer itself asked for the newer one, else −1. A restart forgets it, as Kafka does.
+    /// The previous epoch if the producer may still retry with it, otherwise −1. As in Kafka, it is not persisted.
     pub last_producer_epoch: i16,
-    /// The producer id before, −1 for none.
+    /// The producer id before the last rotation, or −1.
     pub previous_producer_id: i64,
-    /// The producer id from the end of this transaction on, −1 if it stays.
+    /// The producer id to rotate to when this transaction completes, or −1 to keep the current one.
     pub next_producer_id: i64,
-    /// How long a transaction may take, ms.
+    /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// Where it stands.
+    /// The transaction's lifecycle state.
     pub state: State,
-    /// Where it has written to.
+    /// The partitions added to the transaction.
     pub partitions: BTreeSet<(String, i32)>,
-    /// When it began, ms since the epoch; −1 without one.
+    /// The transaction's start time in Unix milliseconds, or −1 if there is no transaction.
     pub started_ms: i64,
-    /// When this last changed, ms since the epoch.
+    /// The time of the last update in Unix milliseconds.
     pub updated_ms: i64,
-    /// The `transaction.version` that its client speaks.
+    /// The `transaction.version` that the client uses.
     pub client_version: i16,
 }
 
 impl Transaction {
-    /// The producer as it is now.
+    /// Returns the current producer id and epoch.
     #[must_use]
     pub fn producer(&self) -> Producer {
         Producer { id: self.producer_id, epoch: self.producer_epoch }
     }
 
-    /// Whether its producer gets no other epoch.
+    /// Whether the producer id has run out of epochs.
     pub(super) fn is_exhausted(&self) -> bool {
         self.producer_epoch >= EPOCH_LAST
     }
 
-    /// The same under the `fresh` producer id, at epoch 0.
-    pub(super) fn rotated(self, fresh: Option<i64>) -> Result<Transaction, TransactionError> {
-        let producer_id = fresh.ok_or(TransactionError::NeedsProducerId)?;
+    /// Switches to `new_producer_id` at epoch 0.
+    pub(super) fn rotated(self, new_producer_id: Option<i64>) -> Result<Transaction, TransactionError> {
+        let producer_id = new_producer_id.ok_or(TransactionError::NeedsProducerId)?;
         Ok(Transaction { producer_id, producer_epoch: 0, previous_producer_id: self.producer_id, ..self })
     }
 
-    /// What is to be written to its partitions, while it ends.
+    /// Returns the markers to write, or `None` unless a commit or abort is prepared.
     pub(super) fn ending(&self, transactional_id: &str) -> Option<Ending> {
         self.state.is_ending().then(|| Ending {
             transactional_id: transactional_id.to_owned(),
@@ -131,7 +130,7 @@ impl Transaction {
         })
     }
 
-    /// What it is once it has ended everywhere.
+    /// Returns the state that follows once all markers are written.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
         let state =
             if self.state == State::PrepareCommit { State::CompleteCommit } else { State::CompleteAbort };

@@ -8,7 +8,7 @@ use wire::stored::transaction::{Partitions, TransactionKey, TransactionValue};
 use super::ask::Record;
 use super::state::{EPOCH_RETIRED, NO_EPOCH, State, Transaction};
 
-/// What a transactional id is from now on; `None`: forgotten.
+/// Encodes the state of a transactional id as a record. `None` produces a tombstone.
 pub(super) fn record(transactional_id: &str, transaction: Option<&Transaction>) -> Record {
     (TransactionKey { transactional_id }.to_bytes(), transaction.map(value))
 }
@@ -36,7 +36,7 @@ fn value(transaction: &Transaction) -> Vec<u8> {
     value.to_bytes()
 }
 
-/// What a record says of a transactional id; `None` of a state that there is not, or that nothing stays in.
+/// Decodes a record value. Returns `None` if its state is unknown, `Dead` or `PrepareEpochFence`.
 pub(super) fn read(value: &[u8]) -> Result<Option<Transaction>, DecodeError> {
     let value = TransactionValue::from_bytes(value)?;
     let state = usize::try_from(value.transaction_status).ok().and_then(|at| State::ALL.get(at).copied());
@@ -44,8 +44,8 @@ pub(super) fn read(value: &[u8]) -> Result<Option<Transaction>, DecodeError> {
         return Ok(None);
     };
     let mut partitions = BTreeSet::new();
-    for of_topic in value.transaction_partitions.iter().flatten() {
-        partitions.extend(of_topic.partition_ids.iter().map(|&index| (of_topic.topic.to_owned(), index)));
+    for entry in value.transaction_partitions.iter().flatten() {
+        partitions.extend(entry.partition_ids.iter().map(|&index| (entry.topic.to_owned(), index)));
     }
     Ok(Some(Transaction {
         producer_id: value.producer_id,
