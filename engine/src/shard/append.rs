@@ -1,4 +1,4 @@
-//! Append: from a checked batch to its place in the open frame.
+//! The append path: adds a validated record batch to the open journal frame.
 
 use std::time::Duration;
 
@@ -17,63 +17,64 @@ use crate::record::{BatchHeader, EndMarker, HEADER_BYTES};
 use crate::shard::health::space::Purpose;
 use crate::shard::reads::room::READ_ROOM_SHARE;
 
-/// The open frame is closed to further batches above this many bytes: a longer write would delay
-/// the acknowledgement of everything in it. A single larger batch still gets a frame of its own.
+/// The open frame accepts batches up to this many bytes, because a longer write would delay all its acknowledgements. A
+/// single larger batch still gets a frame of its own.
 pub(super) const FRAME_BYTES_TARGET: usize = 2 * 1024 * 1024;
 
-/// What a frame needs at most for the header and both ends of an extent, in a buffer of its own.
+/// The most buffer space that a frame needs for an extent's entry header and its unaligned head and tail.
 const ENDS_BYTES: usize = 4 * BLOCK;
 
-/// Batches above this many bytes, and those that the pool could never hold, get memory beside it, one at a time: in
-/// the pool they would take it from everybody else.
+/// Batches above this size, or too large for the buffer pool, are allocated outside the pool, one at a time. In the
+/// pool they would starve other appends and reads.
 const POOLED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// How long a batch that has memory beside the pool stays in it for readers, once it is written.
+/// How long a batch allocated outside the pool stays cached for readers.
 const LARGE_STAYS: Duration = Duration::from_secs(1);
 
-/// An append waits for so long at most for a partition that stands still.
+/// How long a partition may be quiesced before appends to it fail instead of waiting.
 const REST_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// An accepted batch.
+/// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Appended {
-    /// The first record's offset; a duplicate's is the original's.
+    /// The offset of the first record. For a duplicate, this refers to the original batch.
     pub base_offset: Offset,
-    /// The offset after its last record; a duplicate's is the original's.
+    /// The offset after the last record. For a duplicate, this refers to the original batch.
     pub end: Offset,
     /// The partition's log start offset.
     pub log_start: Offset,
-    /// A duplicate's: the original's largest timestamp, ms, which is when it was appended if the broker stamps records.
+    /// For a duplicate, the original batch's maximum timestamp in ms. With `LogAppendTime` this is its append time.
     pub first_time: Option<i64>,
-    /// Its frame: what it promises holds once that is durable.
+    /// The journal frame that must be durable before the append is acknowledged.
     pub ticket: Ticket,
-    /// Under which it was taken. Once there is another one, it may be gone.
+    /// The leader epoch of the append. After an epoch change the batch may have been truncated.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Why a batch was not accepted. Nothing of it was kept.
+/// Why a batch was rejected. No part of a rejected batch is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AppendError {
-    /// No memory now: wait for [`Shard::room`] and try again.
-    #[error("no memory for the journal now")]
+    /// Backpressure: wait for [`Shard::wait_for_capacity`] and retry.
+    #[error("the journal buffers are full; retry the append")]
     NoRoom,
-    /// The shard does not host it.
+    /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     UnknownPartition,
-    /// Another core has it now, or soon, or another broker: clients look again (NOT_LEADER_OR_FOLLOWER).
-    #[error("the partition is not led on this core any more")]
+    /// The partition has moved, or is moving, to another core or broker. Clients refresh their metadata and retry
+    /// (NOT_LEADER_OR_FOLLOWER).
+    #[error("the partition has moved to another core or broker")]
     Moved,
-    /// The core's journal or the partition's disk failed, the shard is read only, or the producer must first retry a batch that
-    /// got a storage error (KAFKA_STORAGE_ERROR).
+    /// The journal or one of the partition's files failed, the shard is read-only, or the producer must first retry a
+    /// batch that got a storage error (KAFKA_STORAGE_ERROR).
     #[error("the partition is offline")]
     Offline,
     /// There is too little space on the disk (KAFKA_STORAGE_ERROR).
     #[error("the disk is nearly full")]
     NoSpace,
     /// The batch is larger than a segment (RECORD_LIST_TOO_LARGE).
-    #[error("a batch of {bytes} bytes does not fit a segment of {segment_bytes}")]
+    #[error("a batch of {bytes} bytes exceeds segment.bytes ({segment_bytes})")]
     LargerThanSegment {
-        /// The batch.
+        /// The size of the batch.
         bytes: usize,
         /// `segment.bytes`.
         segment_bytes: u32,
@@ -81,28 +82,28 @@ pub enum AppendError {
     /// Another broker leads the partition (NOT_LEADER_OR_FOLLOWER).
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// A leader's batch that does not follow what is here.
-    #[error("the batch does not follow the end of the log")]
+    /// A replicated batch does not start at the local log end offset.
+    #[error("the batch does not start at the log end offset")]
     NotNext,
-    /// An idempotent producer's batch that cannot be next.
+    /// The batch failed the producer's sequence, epoch or transaction checks.
     #[error(transparent)]
     Producer(ProducerError),
 }
 
 impl<D: Disk> Shard<D> {
-    /// Appends exactly one record batch of a producer that `record::validate` has passed. Its bytes are copied
-    /// once, into the journal frame and the blocks of its extent; nothing is visible before [`Appended::ticket`] is durable.
+    /// Appends exactly one producer batch that has passed `record::validate`. The bytes are copied once, into the
+    /// journal frame or its extent buffers. The batch is not visible before [`Appended::ticket`] is durable.
     ///
     /// # Errors
-    /// See [`AppendError`]. After [`AppendError::NoRoom`] nothing has changed.
+    /// See [`AppendError`]. [`AppendError::Backpressure`] leaves the partition unchanged.
     pub fn append(&self, now: Now, key: PartitionKey, batch: &[u8]) -> Result<Appended, AppendError> {
         self.append_for(Purpose::Produce, now, key, batch)
     }
 
-    /// As [`Shard::append`], for someone who is not necessarily a producer.
+    /// Like [`Shard::append`], but `purpose` decides whether the batch may use reserved disk space.
     ///
     /// # Errors
-    /// As there.
+    /// See [`AppendError`].
     pub fn append_for(
         &self,
         purpose: Purpose,
@@ -113,23 +114,23 @@ impl<D: Disk> Shard<D> {
         self.take_batch(Whose::Here(purpose, Let::In), now, key, batch)
     }
 
-    /// As [`Shard::append`], for a batch that somebody has to let in first.
+    /// Like [`Shard::append_for`], with an additional transaction check.
     pub(super) fn append_if(
         &self,
         purpose: Purpose,
-        allowed: Let,
+        txn_check: Let,
         now: Now,
         key: PartitionKey,
         batch: &[u8],
     ) -> Result<Appended, AppendError> {
-        self.take_batch(Whose::Here(purpose, allowed), now, key, batch)
+        self.take_batch(Whose::Here(purpose, txn_check), now, key, batch)
     }
 
-    /// Appends one record batch as the partition's leader has it: with its offsets and its epoch, and for what it took it. The caller
-    /// has looked at its checksum.
+    /// Appends one batch replicated from the leader, keeping its offsets and leader epoch. `purpose` is that of the
+    /// leader's append. The caller must have verified the checksum.
     ///
     /// # Errors
-    /// As [`Shard::append`], and [`AppendError::NotNext`].
+    /// Those of [`Shard::append`], and [`AppendError::NonContiguous`].
     pub fn append_copy(
         &self,
         purpose: Purpose,
@@ -142,7 +143,7 @@ impl<D: Disk> Shard<D> {
 
     fn take_batch(
         &self,
-        whose: Whose,
+        origin: Whose,
         now: Now,
         key: PartitionKey,
         batch: &[u8],
@@ -150,22 +151,22 @@ impl<D: Disk> Shard<D> {
         let inner = &self.inner;
         inner.now.set(now);
         if inner.is_offline() || inner.draining.get() || inner.settings.read_only {
-            return Err(inner.state.borrow_mut().refuse(whose, key, batch, AppendError::Offline));
+            return Err(inner.state.borrow_mut().refuse(origin, key, batch, AppendError::Offline));
         }
         let mut guard = inner.state.borrow_mut();
         let state = &mut *guard;
         let Some(slot) = state.slot(key) else {
-            let has_left = state.left.contains_key(&key);
-            return Err(if has_left { AppendError::Moved } else { AppendError::UnknownPartition });
+            let has_moved = state.left.contains_key(&key);
+            return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
         let appended = match is_large(batch, &inner.disk) && !state.large_has_left(inner.durable.get()) {
             true => Err(AppendError::NoRoom),
-            false => state.append(whose, now, slot, batch, &inner.settings, &inner.disk),
+            false => state.append(origin, now, slot, batch, &inner.settings, &inner.disk),
         };
         match appended {
-            Ok((appended, due)) => {
+            Ok((appended, wake_commit)) => {
                 drop(guard);
-                if due {
+                if wake_commit {
                     inner.work.notify();
                 }
                 Ok(appended)
@@ -177,11 +178,12 @@ impl<D: Disk> Shard<D> {
                 Err(AppendError::NoRoom)
             }
             Err(error @ AppendError::LargerThanSegment { .. }) => Err(error),
-            Err(error) => Err(state.refuse(whose, key, batch, error)),
+            Err(error) => Err(state.refuse(origin, key, batch, error)),
         }
     }
 
-    /// A client's batch is refused, and may come again: what its producer has sent behind it must not come before it.
+    /// Records that a batch was rejected with a retriable error, so that the producer's later batches cannot overtake
+    /// the retry.
     pub fn refuse(&self, key: PartitionKey, header: &BatchHeader) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(slot) = state.slot(key)
@@ -191,8 +193,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits until an append that found no room may find some: after the next seal, write, or tick.
-    /// Call it right after the append, without an await between.
+    /// Waits until an append that met backpressure is worth retrying: after the next frame seal, segment write or tick.
+    /// Call it directly after the append, with no await in between, or the wakeup may be missed.
     pub async fn room(&self) {
         let wait = self.inner.room.wait();
         if !self.inner.is_offline() {
@@ -201,39 +203,39 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Who has decided on a batch.
+/// Where a batch comes from, which determines how it is validated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Whose {
-    /// This broker, which leads.
+    /// A client or coordinator appends to a partition that this broker leads.
     Here(Purpose, Let),
-    /// The leader, on another broker.
+    /// The leader on another broker has already validated the batch and assigned its offsets.
     Leaders(Purpose),
 }
 
-/// What a transaction has to do with an append.
+/// The transaction check to apply to an append.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Let {
-    /// Nothing that was not looked at before.
+    /// Only the usual producer state checks apply.
     In,
-    /// Its coordinator has confirmed it.
+    /// The coordinator has verified the transaction, which must not have ended since.
     Verified(Verification),
-    /// It ends, under this `transaction.version`.
+    /// The batch is a transaction marker written under this `transaction.version`.
     End(i8),
 }
 
-/// What to do with a batch that comes from this broker.
+/// Validates a batch on the leader against the partition's producer state.
 fn judge(
     producers: &ProducerTable,
     header: &BatchHeader,
     end: Option<EndMarker>,
-    allowed: Let,
+    txn_check: Let,
 ) -> Result<Verdict, ProducerError> {
-    if let (Some(end), Let::End(version)) = (end, allowed) {
+    if let (Some(end), Let::End(version)) = (end, txn_check) {
         return producers.check_marker(header, end, version).map(|()| Verdict::Append);
     }
     let verdict = producers.check(header)?;
     let producer = header.producer_id();
-    match allowed {
+    match txn_check {
         Let::Verified(Verification::After { marker, coordinator_epoch })
             if verdict == Verdict::Append
                 && producers.has_ended_since(producer, marker, coordinator_epoch) =>
@@ -244,26 +246,26 @@ fn judge(
     }
 }
 
-/// Bytes of pool that appends do not touch, so that the writer can always empty what they fill.
+/// Pool bytes that appends must leave free, so that the segment writer and readers can always make progress.
 fn reserve<D: Disk>(disk: &D) -> usize {
     disk.pool_size() / WRITER_SHARE + disk.pool_size() / READ_ROOM_SHARE
 }
 
-/// Enough of the pool for whatever buffers the frame will ask for, and the ends of an extent.
+/// The free pool bytes needed to append `batch`: its frame buffers, an extent's head and tail, and the reserve.
 fn wanted<D: Disk>(batch: &[u8], disk: &D) -> usize {
     (batch.len() + BLOCK).next_multiple_of(IO_BYTES_MAX) + ENDS_BYTES + reserve(disk)
 }
 
-/// Whether a batch gets memory beside the pool.
+/// Whether a batch is allocated outside the buffer pool.
 fn is_large<D: Disk>(batch: &[u8], disk: &D) -> bool {
     batch.len() > POOLED_BYTES_MAX || wanted(batch, disk) > disk.pool_size()
 }
 
 impl<D: Disk> State<D> {
     /// Remembers a refused batch that may be retried, and returns the error for its producer.
-    fn refuse(&mut self, whose: Whose, key: PartitionKey, batch: &[u8], error: AppendError) -> AppendError {
+    fn refuse(&mut self, origin: Whose, key: PartitionKey, batch: &[u8], error: AppendError) -> AppendError {
         let partition = self.slot(key).and_then(|slot| self.partitions[slot as usize].as_deref_mut());
-        let (Whose::Here(..), Some(partition), Some(header)) = (whose, partition, BatchHeader::peek(batch))
+        let (Whose::Here(..), Some(partition), Some(header)) = (origin, partition, BatchHeader::peek(batch))
         else {
             return error;
         };
@@ -282,35 +284,35 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// Whether the last batch with memory beside the pool has left it, up to readers. If it was not written yet, that
-    /// is due now.
+    /// Tries to evict the last batch allocated outside the pool, and returns whether another may be admitted. Readers
+    /// may still hold its buffers. If the batch is not in its segment yet, this schedules the write.
     fn large_has_left(&mut self, durable: u64) -> bool {
         let Some(last) = self.large else { return true };
         if last.sequence > durable {
             return false;
         }
-        // One that cannot be written stays, and its partition takes no other.
-        let left = self.partition(last.slot).is_none_or(|p| p.tail.evict(last.sequence) || p.offline);
-        if left {
+        // An offline partition keeps its batch, but memory stays bounded because it accepts no further appends.
+        let evicted = self.partition(last.slot).is_none_or(|p| p.tail.evict(last.sequence) || p.offline);
+        if evicted {
             self.large = None;
         } else {
             self.mark_ripe(last.slot);
         }
-        left
+        evicted
     }
 
-    /// Lets go of such a batch that nobody has followed for a while.
+    /// Evicts the last batch allocated outside the pool once it is older than [`LARGE_BATCH_CACHE_TIME`].
     pub(super) fn drop_large(&mut self, durable: u64, now: Now) {
         if self.large.is_some_and(|last| now.mono.since(last.since) > LARGE_STAYS) {
             self.large_has_left(durable);
         }
     }
 
-    /// Also says whether the commit must look at the open frame: it got its first batch, or holds
-    /// `frame_bytes_early` now.
+    /// Appends the batch to the open frame. The returned flag says whether to wake the commit workers: the frame got
+    /// its first batch or has just reached `frame_bytes_early`.
     fn append(
         &mut self,
-        whose: Whose,
+        origin: Whose,
         now: Now,
         slot: u32,
         batch: &[u8],
@@ -318,40 +320,40 @@ impl<D: Disk> State<D> {
         disk: &D,
     ) -> Result<(Appended, bool), AppendError> {
         let (large, reserve, wanted) = (is_large(batch, disk), reserve(disk), wanted(batch, disk));
-        // A large one goes with what the open frame holds: else it would wait for ever beside many small ones.
+        // A large batch may join a non-empty frame. Otherwise a steady stream of small batches would starve it.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
-        let alone = !self.frame.is_empty() && buggify(Site::FrameAlone);
-        if alone || !self.frame.fits(batch.len(), frame_bytes) {
+        let force_new_frame = !self.frame.is_empty() && buggify(Site::FrameAlone);
+        if force_new_frame || !self.frame.fits(batch.len(), frame_bytes) {
             return Err(AppendError::NoRoom);
         }
         if !large && disk.pool_free() < wanted {
             self.evict(wanted - disk.pool_free(), disk);
         }
         let header = BatchHeader::peek(batch).expect("a validated batch has a header");
-        let is_crowded = matches!(whose, Whose::Here(..)) && self.is_crowded(slot, header);
+        let too_many_transactions = matches!(origin, Whose::Here(..)) && self.is_crowded(slot, header);
         let sequence = self.sequence;
         let open_is_empty = self.frame.is_empty();
         let bytes_before = self.frame.bytes();
         let partition =
-            self.partitions[slot as usize].as_deref_mut().expect("by_key names hosted partitions");
+            self.partitions[slot as usize].as_deref_mut().expect("by_key contains only hosted partitions");
         if partition.offline || partition.fenced {
             return Err(AppendError::Offline);
         }
         if let Rest::Begun { since, .. } = partition.rest {
-            let is_long = now.mono.since(since) > REST_WAIT_MAX;
-            return Err(if is_long { AppendError::Moved } else { AppendError::NoRoom });
+            let timed_out = now.mono.since(since) > REST_WAIT_MAX;
+            return Err(if timed_out { AppendError::Moved } else { AppendError::NoRoom });
         }
         let end = match header.attributes().is_control() {
             true => EndMarker::read(header, &batch[HEADER_BYTES..]),
             false => None,
         };
         let log_start = partition.ends.log_start();
-        let (purpose, leader_epoch, verdict) = match whose {
+        let (purpose, leader_epoch, verdict) = match origin {
             Whose::Here(..) if partition.role == Role::Follows => return Err(AppendError::NotLeader),
-            Whose::Here(purpose, allowed) => {
+            Whose::Here(purpose, txn_check) => {
                 let verdict =
-                    judge(&partition.producers, header, end, allowed).map_err(|error| match error {
-                        // Other replicas may lack it yet: it is asked for again.
+                    judge(&partition.producers, header, end, txn_check).map_err(|error| match error {
+                        // The original batch may not be replicated yet, so make the producer retry.
                         ProducerError::Old { end, .. } if end > partition.ends.high_watermark() => {
                             AppendError::Moved
                         }
@@ -362,18 +364,18 @@ impl<D: Disk> State<D> {
             Whose::Leaders(_) if header.base_offset() != partition.log_end() => {
                 return Err(AppendError::NotNext);
             }
-            // What its reserve is kept for on the leader's disk is kept for here too.
+            // A batch that may use reserved disk space on the leader may also use it on the follower.
             Whose::Leaders(purpose) => (purpose, header.leader_epoch(), Verdict::Append),
         };
         match verdict {
-            Verdict::Append if is_crowded => {
+            Verdict::Append if too_many_transactions => {
                 let producer = header.producer_id();
                 return Err(AppendError::Producer(ProducerError::TooManyOpen { producer }));
             }
             Verdict::Append => {}
             Verdict::Duplicate { base_offset, last_offset, append_time } => {
                 self.stats.duplicates += 1;
-                // The original may still be in flight: its frame is the open one at the latest.
+                // The original may still be in flight, at the latest in the open frame.
                 let ticket = Ticket(if open_is_empty { sequence - 1 } else { sequence });
                 let first_time = Some(append_time);
                 let end = last_offset.plus(1);
@@ -423,12 +425,12 @@ impl<D: Disk> State<D> {
         if large {
             self.large = Some(Large { slot, sequence, since: now.mono });
         }
-        let partition = self.partitions[slot as usize].as_deref_mut().expect("still hosted");
+        let partition = self.partitions[slot as usize].as_deref_mut().expect("the partition is still hosted");
         let mut stamped = *header;
         stamped.stamp(place.base_offset, place.leader_epoch);
         let (known, open) = (partition.producers.len(), partition.producers.open_len());
         partition.appended((&stamped, end), &place, flush, now);
-        let more = partition.producers.len().saturating_sub(known);
+        let new_producers = partition.producers.len().saturating_sub(known);
         let opened = partition.producers.open_len().saturating_sub(open);
         partition.told_in = sequence;
         partition.share.add(sequence, batch.len() as u32);
@@ -437,14 +439,14 @@ impl<D: Disk> State<D> {
         }
         partition.taken.0 += batch.len() as u64;
         partition.taken.1 += u64::from(records);
-        self.remember_producers(more, opened);
+        self.remember_producers(new_producers, opened);
         self.stats.batches += 1;
         self.stats.records += u64::from(records);
         self.stats.bytes_in += batch.len() as u64;
         let ticket = Ticket(sequence);
         let early = self.early_bytes(settings.frame_bytes_early);
-        let due = open_is_empty || (bytes_before < early && self.frame.bytes() >= early);
+        let wake_commit = open_is_empty || (bytes_before < early && self.frame.bytes() >= early);
         let (base_offset, end) = (place.base_offset, place.last_offset.plus(1));
-        Ok((Appended { base_offset, end, log_start, first_time: None, ticket, leader_epoch }, due))
+        Ok((Appended { base_offset, end, log_start, first_time: None, ticket, leader_epoch }, wake_commit))
     }
 }

@@ -1,4 +1,4 @@
-//! Which partitions have changed since somebody asked: what acknowledgements and fetches wait for.
+//! Tracks which partitions have changed, so that delayed produce and fetch requests can be completed.
 
 use super::state::{Shard, State};
 use crate::base::{Offset, PartitionKey};
@@ -6,32 +6,34 @@ use crate::io::Disk;
 use crate::partition::Role;
 
 impl<D: Disk> Shard<D> {
-    /// Tells of every partition that was appended to, or whose high watermark or log start rose, since the last call, with its high
-    /// watermark; `None` if it is gone. [`Shard::durable_signal`] says that there may be some.
-    pub fn take_changes(&self, mut tell: impl FnMut(PartitionKey, Option<Offset>)) {
+    /// Calls `report` for every partition that was appended to, or whose high watermark or log start offset advanced,
+    /// since the last call. It receives the high watermark, or `None` if the partition was removed.
+    /// [`Shard::durable_signal`] is notified when there may be changes.
+    pub fn take_changes(&self, mut report: impl FnMut(PartitionKey, Option<Offset>)) {
         let mut state = self.inner.state.borrow_mut();
         let mut slots = std::mem::take(&mut state.changes.slots);
         for slot in slots.drain(..) {
             if let Some(partition) = state.partition(slot) {
                 partition.is_changed = false;
-                tell(partition.key, Some(partition.ends.high_watermark()));
+                report(partition.key, Some(partition.ends.high_watermark()));
             }
         }
         state.changes.slots = slots;
-        state.changes.gone.drain(..).for_each(|key| tell(key, None));
+        state.changes.gone.drain(..).for_each(|key| report(key, None));
     }
 }
 
 impl<D: Disk> State<D> {
-    /// The high watermark or the log start of a partition rose.
+    /// Records that a partition's high watermark or log start offset may have advanced.
     pub(super) fn note_change(&mut self, slot: u32) {
         let Some(partition) = self.partition(slot) else { return };
         partition.check();
-        let is_due = partition.role != Role::Alone && !std::mem::replace(&mut partition.shows_more, true);
+        let needs_persisting =
+            partition.role != Role::Alone && !std::mem::replace(&mut partition.shows_more, true);
         if !std::mem::replace(&mut partition.is_changed, true) {
             self.changes.slots.push(slot);
         }
-        if is_due {
+        if needs_persisting {
             self.journal.shown.slots.push(slot);
         }
     }

@@ -1,4 +1,4 @@
-//! A clean stop: the journal is drained and every file ends where its log does.
+//! Clean shutdown: drains the journal and truncates every segment and index file to its exact length.
 
 use futures_util::future::join_all;
 use smallvec::SmallVec;
@@ -10,21 +10,22 @@ use crate::log::names::{self, SegmentFile};
 use crate::partition::hosted::Partition;
 use crate::partition::segment_file::{FileKey, Handle};
 
-/// Partitions finished at the same time.
+/// The number of partitions finalized concurrently.
 const AT_ONCE: usize = 8;
 
-/// Small files that each of them gets.
+/// Metadata files per partition: the producer snapshot, `leader-epoch-checkpoint` and `partition.metadata`.
 const SMALL_FILES: usize = 3;
 
 impl<D: Disk> Shard<D> {
-    /// Stops taking appends, acknowledges what was taken, brings every segment and index to its
-    /// exact length, and checkpoints. After it the data directory reads like Kafka's own.
+    /// Rejects new appends, commits the pending ones, truncates every segment and index to its exact length, and takes
+    /// a checkpoint. Afterwards the partition directories have the same format as Kafka's.
     ///
-    /// It waits for no disk that fails: what a partition cannot write stays in the journal, and what waits for a
-    /// journal file that does not come free is given up, unacknowledged. Its end needs [`Shard::tick`] until then.
+    /// Shutdown does not wait for a failing disk. Batches that cannot be written to a segment stay in the journal, and
+    /// appends that cannot get a journal file are dropped unacknowledged. Keep calling [`Shard::tick`] until this
+    /// returns.
     ///
     /// # Errors
-    /// The disk's. What was acknowledged is safe in the journal all the same: the next start reads it.
+    /// Returns any disk error. Acknowledged records are still safe in the journal, which the next startup replays.
     pub async fn close(&self, now: Now) -> DiskResult<()> {
         let inner = &self.inner;
         inner.now.set(now);
@@ -53,15 +54,15 @@ impl<D: Disk> Shard<D> {
             return finished;
         }
         if let Err(error) = self.save_last_time(now).await {
-            tracing::warn!(%error, "the time was not written down");
+            tracing::warn!(%error, "failed to persist the wall-clock time at shutdown");
         }
         if let Err(error) = self.save_scrub().await {
-            tracing::warn!(%error, "the place of the scrub was not written down");
+            tracing::warn!(%error, "failed to save scrub progress; some segments may be checked again");
         }
         finished
     }
 
-    /// Waits until compaction has put down what it was at.
+    /// Waits until any running compaction has stopped.
     async fn until_cleaned(&self) {
         loop {
             let wait = self.inner.files.wait();
@@ -88,48 +89,49 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Finishes every partition that was written since it was last finished, and checkpoints.
+    /// Finalizes every partition that was written since it was last finalized, then takes a checkpoint.
     ///
-    /// Flushes are shared, for a stop that takes long is cut short by whoever asked for it: first all segments and
-    /// indexes get their length, and one flush covers them; then come the small files, for many partitions at a time.
-    /// The checkpoint, which says that the files are exact, comes last, behind a flush of its own for their names.
+    /// Flushes are batched because a service manager kills a process that stops too slowly. First all segments and
+    /// indexes are truncated and flushed together. Then the metadata files are written, for many partitions at a time.
+    /// The checkpoint records that the file lengths are exact, so it comes last, after a sync of the directory entries.
     async fn finish_all(&self) -> DiskResult<()> {
         let slots: Vec<u32> = {
             let state = self.inner.state.borrow();
-            // One that rests is in its segments, and whoever holds it may not come back.
+            // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
             let unsealed = |p: &Partition<D>| {
                 !p.segment.sealed && !p.offline && !p.rests() && !p.is_quarantined_follower()
             };
-            let of = |(slot, p): (usize, &Option<Box<_>>)| {
+            let unsealed_slot = |(slot, p): (usize, &Option<Box<_>>)| {
                 p.as_deref().is_some_and(unsealed).then_some(slot as u32)
             };
-            state.partitions.iter().enumerate().filter_map(of).collect()
+            state.partitions.iter().enumerate().filter_map(unsealed_slot).collect()
         };
-        for some in slots.chunks(AT_ONCE) {
-            for finished in join_all(some.iter().map(|&slot| self.finish_partition(slot))).await {
+        for group in slots.chunks(AT_ONCE) {
+            for finished in join_all(group.iter().map(|&slot| self.finish_partition(slot))).await {
                 finished?;
             }
         }
         if !slots.is_empty() {
             let flushed = self.flush_written().await;
-            let sound: Vec<u32> = {
+            let healthy: Vec<u32> = {
                 let mut state = self.inner.state.borrow_mut();
-                // Their descriptors are for the small files.
+                // Free file descriptors for the metadata files.
                 state.segments.close_idle();
-                // Nobody writes again any more what a failed flush left in doubt, and the checkpoint tells of it.
-                let is_sound = |slot: &u32| state.partition(*slot).is_some_and(|p| !p.suspect && !p.offline);
-                slots.into_iter().filter(is_sound).collect()
+                // Data affected by a failed flush will not be rewritten now. The checkpoint below reports the error.
+                let is_healthy =
+                    |slot: &u32| state.partition(*slot).is_some_and(|p| !p.suspect && !p.offline);
+                slots.into_iter().filter(is_healthy).collect()
             };
-            self.write_small_files(&sound).await?;
+            self.write_small_files(&healthy).await?;
             flushed?;
         }
         if self.take_checkpoint().await? {
             return Ok(());
         }
-        // A partition that cannot be written keeps its place in the journal.
+        // The data of a partition that cannot be written stays in the journal.
         let state = self.inner.state.borrow();
-        let doubted = || state.doubted().map(|name| DiskError::found(DiskOp::Flush, name));
-        state.segments.error().or_else(doubted).map_or(Ok(()), Err)
+        let flush_error = || state.doubted().map(|name| DiskError::found(DiskOp::Flush, name));
+        state.segments.error().or_else(flush_error).map_or(Ok(()), Err)
     }
 
     async fn finish_partition(&self, slot: u32) -> DiskResult<()> {
@@ -141,8 +143,8 @@ impl<D: Disk> Shard<D> {
         finished
     }
 
-    /// Brings the files of the active segment to their exact length. They count as unflushed from then on, so no
-    /// checkpoint that says so is written before a flush covers them.
+    /// Writes the remaining bytes of the active segment and its indexes, and truncates the files to their exact
+    /// lengths. They are marked unflushed, so a checkpoint flushes them before it records them as sealed.
     async fn write_ends(&self, slot: u32) -> DiskResult<()> {
         if self.inner.state.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
             return Ok(());
@@ -179,23 +181,23 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Replaces the small files of these partitions, for as many at a time as may have them open.
+    /// Replaces the metadata files of these partitions, in groups that fit the open-file limit.
     async fn write_small_files(&self, mut slots: &[u32]) -> DiskResult<()> {
-        let mut at_once = (self.inner.disk.files_max() / (2 * SMALL_FILES)).max(1);
+        let mut group_size = (self.inner.disk.files_max() / (2 * SMALL_FILES)).max(1);
         while !slots.is_empty() {
-            let (some, rest) = slots.split_at(at_once.min(slots.len()));
-            let mut held = Vec::with_capacity(some.len());
-            for &slot in some {
+            let (group, rest) = slots.split_at(group_size.min(slots.len()));
+            let mut locked = Vec::with_capacity(group.len());
+            for &slot in group {
                 if self.hold(slot).await {
-                    held.push(slot);
+                    locked.push(slot);
                 }
             }
-            let replaced = self.replace_small_files(&held).await;
-            held.into_iter().for_each(|slot| self.let_go(slot));
+            let replaced = self.replace_small_files(&locked).await;
+            locked.into_iter().for_each(|slot| self.let_go(slot));
             match replaced {
-                // The process has fewer than it was promised.
-                Err(error) if error.fault == DiskFault::NoDescriptor && at_once > 1 => {
-                    at_once /= 2;
+                // The process has fewer file descriptors available than its budget assumes.
+                Err(error) if error.fault == DiskFault::NoDescriptor && group_size > 1 => {
+                    group_size /= 2;
                     self.inner.disk.pause().await;
                 }
                 replaced => {
@@ -207,12 +209,12 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Replaces each atomically: their bytes are durable before they get their names. The next flush of names makes
-    /// those durable.
+    /// Replaces each metadata file atomically by flushing a temporary file and renaming it. The next directory sync
+    /// makes the renames durable.
     async fn replace_small_files(&self, slots: &[u32]) -> DiskResult<()> {
         let (mut files, mut names) = (Vec::new(), Vec::new());
-        for some in slots.chunks(AT_ONCE) {
-            for written in join_all(some.iter().map(|&slot| self.write_beside(slot))).await {
+        for group in slots.chunks(AT_ONCE) {
+            for written in join_all(group.iter().map(|&slot| self.write_beside(slot))).await {
                 for (file, from, to) in written? {
                     files.push(file);
                     names.push((from, to));
@@ -224,8 +226,8 @@ impl<D: Disk> Shard<D> {
         }
         self.inner.disk.sync_all(&files).await?;
         drop(files);
-        for some in names.chunks(AT_ONCE) {
-            for renamed in join_all(some.iter().map(|(from, to)| self.inner.disk.rename(from, to))).await {
+        for group in names.chunks(AT_ONCE) {
+            for renamed in join_all(group.iter().map(|(from, to)| self.inner.disk.rename(from, to))).await {
                 renamed?;
             }
         }
@@ -233,18 +235,18 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Writes the small files of a partition under other names. Gives each with that name and its own.
+    /// Writes a partition's metadata to temporary files. Returns each file with its temporary and final names.
     async fn write_beside(
         &self,
         slot: u32,
     ) -> DiskResult<SmallVec<[(D::File, FileName, FileName); SMALL_FILES]>> {
         let mut written = SmallVec::new();
-        let (dir, small) = {
+        let (dir, contents) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(written) };
             let end = partition.written.end();
             let producers = partition.producers.snapshot_below(end);
-            let small = [
+            let contents = [
                 (!producers.is_empty())
                     .then(|| (SegmentFile::Snapshot.name(end), "tmp-snapshot", producers.encode_snapshot())),
                 Some((
@@ -258,10 +260,10 @@ impl<D: Disk> Shard<D> {
                     names::encode_partition_metadata(partition.key.topic).into_bytes(),
                 )),
             ];
-            (FileName::partition_dir(partition.key), small)
+            (FileName::partition_dir(partition.key), contents)
         };
         let disk = &self.inner.disk;
-        for (name, temporary, bytes) in small.into_iter().flatten() {
+        for (name, temporary, bytes) in contents.into_iter().flatten() {
             let from = dir.join(temporary);
             let file = disk.open(&from, Open::OrCreate).await?;
             self.write_padded(&file, 0, &bytes).await?;

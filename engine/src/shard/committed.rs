@@ -5,7 +5,8 @@ use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::io::Disk;
 
 impl<D: Disk> Shard<D> {
-    /// The high watermark, or the one stored before a restart if that is higher. Every leader must have the records below it.
+    /// The high watermark, or the one stored before a restart if that is higher. Every leader must have the records
+    /// below it.
     #[must_use]
     pub fn committed_end(&self, key: PartitionKey) -> Offset {
         self.inner.state.borrow().by_key(key).map_or(Offset::ZERO, |partition| {

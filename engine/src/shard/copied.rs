@@ -1,15 +1,15 @@
-//! A follower that is far behind gets closed segments file to file: their bytes are written once, and none goes through the journal.
+//! Segment copy: a lagging follower writes the leader's closed segments directly to files. This bypasses the journal,
+//! so the bytes are written only once.
 //!
-//! The files grow under names of their own, and the log knows nothing of them until they are adopted:
+//! The files have temporary names and are not part of the log until they are *adopted* in steps 3 and 4:
 //!
-//! | step | a crash behind it leaves |
-//! |---|---|
-//! | 1 the active segment is closed, by a `state` entry: an empty one begins at the log's end | the log as it was |
-//! | 2 batches go to `.copied` files, indexes made as they come | the same, and files that the next sweep removes |
-//! | 3 these are flushed, and renamed to those of the empty segment | the same: nobody reads a file behind the end of its segment |
-//! | 4 a `state` entry says that the segment is closed, and what it did to producers and epochs | the log with the segment |
+//! 1. A `state` journal entry rolls the active segment, so an empty segment starts at the log end offset.
+//! 2. Batches are written to `.copied` files and indexed as they arrive. After a crash, retention removes these files.
+//! 3. The files are flushed and renamed to those of the empty segment. A crash still leaves the log unchanged, because
+//!    no file is read past the recorded end of its segment.
+//! 4. Another `state` entry records the closed segment with the resulting producer state and leader epochs.
 //!
-//! Whatever else happens to the end of the log meanwhile voids them, as does another leader epoch. Their leader sends them again.
+//! Any other change to the log end, or a new leader epoch, invalidates the copy. The leader then resends the batches.
 
 use super::append::AppendError;
 use super::cut::CutError;
@@ -28,21 +28,21 @@ use crate::partition::stored::PartitionState;
 use crate::record::{BatchHeader, EndMarker, HEADER_BYTES};
 use crate::shard::health::space::Purpose;
 
-/// Segments that a core takes in at the same time, each with four descriptors and a transfer's worth of heap. Batches of further ones go
-/// through the journal.
+/// The maximum number of concurrent segment copies per core. Each uses four file descriptors and about one I/O transfer
+/// of heap memory. Further segments are replicated through the journal.
 const COPIED_MAX: usize = 32;
 
-/// The files of one.
+/// The files that make up a copied segment.
 const KINDS: [SegmentFile; 4] =
     [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TxnIndex];
 
-/// Why a batch of a closed segment was not taken, or the segment not adopted. What was not adopted is gone.
+/// Why copying or adopting a closed segment failed. Batches that were not adopted are discarded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CopyError {
-    /// As for any batch of a leader.
+    /// The batch was rejected for the same reasons as an ordinary follower append.
     #[error(transparent)]
     Refused(#[from] AppendError),
-    /// The log did not take another state.
+    /// The partition could not be quiesced, or its new state could not be journaled.
     #[error(transparent)]
     State(#[from] CutError),
     /// The disk failed.
@@ -51,31 +51,31 @@ pub enum CopyError {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Where the segment ends that holds `offset`, if a follower is to get it file to file: it is closed, all in-sync replicas have it,
-    /// and it is worth the flushes that adopting it takes.
+    /// The end offset of the segment containing `offset`, if followers should receive it as a segment copy. It must be
+    /// closed, below the high watermark, and large enough to justify the flushes that adoption needs.
     #[must_use]
     pub fn closed_end(&self, key: PartitionKey, offset: Offset) -> Option<Offset> {
         let state = self.inner.state.borrow();
         let partition = state.by_key(key)?;
         let segment = partition.head.find(offset)?;
         let end = partition.head.after(segment.base)?.base;
-        let is_worth = segment.bytes >= self.inner.settings.adopted_bytes_min;
-        (is_worth && end <= partition.ends.high_watermark()).then_some(end)
+        let is_large_enough = segment.bytes >= self.inner.settings.adopted_bytes_min;
+        (is_large_enough && end <= partition.ends.high_watermark()).then_some(end)
     }
 
-    /// Whether a segment of this partition is on its way in.
+    /// Whether a segment of this partition is being copied from the leader.
     #[must_use]
     pub fn is_copying(&self, key: PartitionKey) -> bool {
         self.inner.state.borrow().copied.contains_key(&key)
     }
 
-    /// Whether one is, or there is room for one more.
+    /// Whether this partition has a segment copy in progress or the core has capacity to start one.
     #[must_use]
     pub fn may_copy_closed(&self, key: PartitionKey) -> bool {
         self.is_copying(key) || self.inner.state.borrow().copied.len() < COPIED_MAX
     }
 
-    /// Where the segment ends so far that is on its way in from the leader under `epoch`.
+    /// The offset reached by the segment copy in progress from the leader of `epoch`.
     #[must_use]
     pub fn copied_end(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<Offset> {
         let state = self.inner.state.borrow();
@@ -83,11 +83,14 @@ impl<D: Disk> Shard<D> {
         (copied.of.2 == epoch && state.continued_by(copied).is_some()).then(|| copied.log.end())
     }
 
-    /// As [`Shard::copy_batch`], for a batch of a segment that the leader has closed at `until`. The log has it, durably, once a batch
-    /// has reached there, or after [`Shard::adopt_copied`]. Gives the offset behind it. Do not drop it before it returns.
+    /// Like [`Shard::append_replicated_batch`], for a batch of a closed segment that ends at offset `until`. Returns
+    /// the offset after the batch.
+    ///
+    /// The batch becomes a durable part of the log when the copy reaches `until`, or after [`Shard::adopt_copied`].
+    /// This method is not cancel-safe.
     ///
     /// # Errors
-    /// See [`CopyError`].
+    /// See [`SegmentCopyError`].
     pub async fn copy_closed(
         &self,
         (key, epoch, from): (PartitionKey, LeaderEpoch, Offset),
@@ -96,11 +99,11 @@ impl<D: Disk> Shard<D> {
         batch: &[u8],
     ) -> Result<Offset, CopyError> {
         let header = header_of_copy(batch, from)?;
-        let begun = self.claim_copied(key)?;
+        let in_progress = self.claim_copied(key)?;
         let copying = async {
-            let mut begun = begun.filter(|copied| copied.of.2 == epoch);
+            let mut in_progress = in_progress.filter(|copied| copied.of.2 == epoch);
             loop {
-                let mut copied = match begun.take() {
+                let mut copied = match in_progress.take() {
                     Some(copied) => copied,
                     None => self.begin_copied(key, epoch).await?,
                 };
@@ -111,21 +114,21 @@ impl<D: Disk> Shard<D> {
                     self.adopt_segment(copied).await?;
                 } else {
                     self.write_copied(&mut copied).await?;
-                    begun = Some(copied);
+                    in_progress = Some(copied);
                 }
                 if fits && gap.is_none() {
-                    return Ok(begun);
+                    return Ok(in_progress);
                 }
             }
         };
         self.release_copied(key, copying.await).map(|()| header.next_offset())
     }
 
-    /// The log gets what has come of a segment, if anything has: its leader goes on in another way. Durable when this returns: do not
-    /// drop it before.
+    /// Adds a partially copied segment, if any, to the log, for when the leader stops copying before the segment's end.
+    /// The result is durable on return. This method is not cancel-safe.
     ///
     /// # Errors
-    /// See [`CopyError`].
+    /// See [`SegmentCopyError`].
     pub async fn adopt_copied(&self, key: PartitionKey) -> Result<(), CopyError> {
         if !self.is_copying(key) {
             return Ok(());
@@ -137,47 +140,48 @@ impl<D: Disk> Shard<D> {
         self.release_copied(key, adopted.map(|()| None))
     }
 
-    /// Nobody else works on a partition's from now on. Gives what has come, unless it is void.
+    /// Takes exclusive ownership of a partition's segment copy. Returns the copy in progress if it is still valid.
     fn claim_copied(&self, key: PartitionKey) -> Result<Option<Box<CopiedSegment<D>>>, AppendError> {
         let mut state = self.inner.state.borrow_mut();
         match state.copied.insert(key, None) {
-            // Copies of another core, or of an earlier leader.
+            // A replication request from another core or an earlier leader holds the claim.
             Some(None) => Err(AppendError::Moved),
-            begun => Ok(begun.flatten().filter(|copied| state.continued_by(copied).is_some())),
+            in_progress => Ok(in_progress.flatten().filter(|copied| state.continued_by(copied).is_some())),
         }
     }
 
     fn release_copied(
         &self,
         key: PartitionKey,
-        left: Result<Option<Box<CopiedSegment<D>>>, CopyError>,
+        result: Result<Option<Box<CopiedSegment<D>>>, CopyError>,
     ) -> Result<(), CopyError> {
-        if let Err(CopyError::Disk(error)) = &left {
+        if let Err(CopyError::Disk(error)) = &result {
             self.is_out_of_space(error);
         }
         let mut state = self.inner.state.borrow_mut();
         state.copied.remove(&key);
-        match left {
+        match result {
             Ok(Some(copied)) if state.continued_by(&copied).is_some() => {
                 state.copied.insert(key, Some(copied));
                 Ok(())
             }
             Ok(None) => Ok(()),
-            void => {
+            invalid => {
                 state.sweep_again(key);
-                Err(void.err().unwrap_or(AppendError::NotLeader.into()))
+                Err(invalid.err().unwrap_or(AppendError::NotLeader.into()))
             }
         }
     }
 
-    /// Step 1, and empty files. The partition stands still for both, so nobody removes its directory meanwhile.
+    /// Rolls the active segment (step 1) and creates empty `.copied` files. The partition is quiesced throughout, so
+    /// its directory cannot be removed concurrently.
     async fn begin_copied(
         &self,
         key: PartitionKey,
         epoch: LeaderEpoch,
     ) -> Result<Box<CopiedSegment<D>>, CopyError> {
         let slot = self.rest(key).await.map_err(CutError::from)?;
-        let begun = async {
+        let result = async {
             self.close_active(slot, key, epoch).await?;
             let mut copied = {
                 let mut state = self.inner.state.borrow_mut();
@@ -198,10 +202,10 @@ impl<D: Disk> Shard<D> {
             };
             let (disk, dir) = (&self.inner.disk, FileName::partition_dir(key));
             disk.make_dir(&dir).await?;
-            for left in disk.list(&dir).await?.iter().filter(|e| e.name.base().ends_with(COPIED_SUFFIX)) {
-                self.delete_file(&left.name, left.len).await?;
+            for stale in disk.list(&dir).await?.iter().filter(|e| e.name.base().ends_with(COPIED_SUFFIX)) {
+                self.delete_file(&stale.name, stale.len).await?;
             }
-            // What was asked of earlier ones and has no answer may be carried out at any time: never to these.
+            // Use unique names: a timed-out operation on an earlier copy's files may still complete at any time.
             let number = self.inner.state.borrow_mut().next_copied();
             for kind in KINDS {
                 let name = dir.join(kind.copied_name(copied.index.base(), number));
@@ -210,12 +214,12 @@ impl<D: Disk> Shard<D> {
             }
             Ok(Box::new(copied))
         };
-        let begun = begun.await;
+        let result = result.await;
         self.end_rest(slot);
-        begun
+        result
     }
 
-    /// The log of a partition at rest goes on in an empty segment.
+    /// Rolls the active segment of a quiesced partition unless it is empty.
     async fn close_active(&self, slot: u32, key: PartitionKey, epoch: LeaderEpoch) -> Result<(), CopyError> {
         let stored = || {
             let mut state = self.inner.state.borrow_mut();
@@ -236,7 +240,7 @@ impl<D: Disk> Shard<D> {
         Ok(self.put_state(slot, state, epoch, |_| false).await?)
     }
 
-    /// False if the segment is full without it.
+    /// Adds a batch to the copy's buffer, indexes and producer state. Returns false if it does not fit the segment.
     fn add_copied(
         &self,
         copied: &mut CopiedSegment<D>,
@@ -266,14 +270,15 @@ impl<D: Disk> Shard<D> {
         if let Some(aborted) = copied.producers.aborted_from(header.base_offset()).next() {
             copied.index.on_aborted(aborted);
         }
-        // Its ends are in the index, and its leader has shown them: a segment may have millions.
+        // Drop completed transactions from memory, since a segment may hold millions. The aborted ones are in the
+        // index, and all are below the leader's high watermark.
         copied.producers.settle(header.next_offset(), header.next_offset());
         copied.batches += 1;
         copied.records += u64::from(header.record_count().unsigned_abs());
         Ok(true)
     }
 
-    /// Writes what fills whole transfers, and whole blocks of the indexes with it.
+    /// Writes buffered log bytes in multiples of [`IO_BYTES_MAX`], along with any full index blocks.
     async fn write_copied(&self, copied: &mut CopiedSegment<D>) -> DiskResult<()> {
         let bytes = copied.pending.len() / IO_BYTES_MAX * IO_BYTES_MAX;
         if bytes == 0 {
@@ -281,7 +286,7 @@ impl<D: Disk> Shard<D> {
         }
         self.write_padded(&copied.files[0].1, copied.written(), &copied.pending[..bytes]).await?;
         copied.pending.drain(..bytes);
-        // One batch may have been far larger.
+        // A single large batch may have grown the buffer far beyond its usual size.
         copied.pending.shrink_to(2 * IO_BYTES_MAX);
         self.write_index_blocks(&copied.files[1].1, &mut copied.index.offsets).await?;
         self.write_index_blocks(&copied.files[2].1, &mut copied.index.times).await?;
@@ -296,7 +301,7 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Steps 3 and 4.
+    /// Flushes and renames the copied files, then journals the new partition state (steps 3 and 4).
     async fn adopt_segment(&self, mut copied: Box<CopiedSegment<D>>) -> Result<(), CopyError> {
         copied.index.finish();
         let index = &copied.index;
@@ -318,21 +323,21 @@ impl<D: Disk> Shard<D> {
         {
             let mut state = self.inner.state.borrow_mut();
             state.continued_by(&copied).ok_or(AppendError::NotLeader)?;
-            // What is known of the files of the empty segment holds no more, whatever becomes of this.
+            // The writer's state for the empty segment's files is stale from here on, even if adoption fails.
             if let Some(partition) = state.partition(slot) {
                 partition.segment = SegmentWriter::new(copied.index.base());
             }
         }
-        let named = self.name_copied(&copied).await;
+        let renamed = self.name_copied(&copied).await;
         self.inner.state.borrow_mut().segments.forget_all(key);
-        named?;
+        renamed?;
         let (before, open_before, mut state) = {
             let state = self.inner.state.borrow();
             let partition = state.continued_by(&copied).ok_or(AppendError::NotLeader)?;
             (partition.producers.len(), partition.producers.open_len(), partition.to_state())
         };
         let CopiedSegment { of: (_, _, epoch), log, index, producers, epochs, batches, records, .. } = copied;
-        let more = producers.len().saturating_sub(before);
+        let new_producers = producers.len().saturating_sub(before);
         let opened = producers.open_len().saturating_sub(open_before);
         state.segments.adopt(log.active().clone(), end, self.inner.now.get());
         (state.index, state.epochs) = (index, epochs);
@@ -343,7 +348,7 @@ impl<D: Disk> Shard<D> {
         leave_segment(&mut state);
         self.put_state(slot, state, epoch, |_| false).await?;
         let (mut state, bytes) = (self.inner.state.borrow_mut(), u64::from(log.active().bytes));
-        state.remember_producers(more, opened);
+        state.remember_producers(new_producers, opened);
         if let Some(partition) = state.partition(slot) {
             partition.taken = (partition.taken.0 + bytes, partition.taken.1 + records);
         }
@@ -352,11 +357,11 @@ impl<D: Disk> Shard<D> {
         state.stats.bytes_in += bytes;
         state.stats.segment_bytes += bytes;
         state.stats.segments_adopted += 1;
-        tracing::debug!(partition = %key, end = end.0, bytes, "a segment of the leader was adopted");
+        tracing::debug!(partition = %key, end = end.0, bytes, "adopted a segment copied from the leader");
         Ok(())
     }
 
-    /// Gives the files the names of the empty segment, durably.
+    /// Durably renames the copied files to those of the empty active segment.
     async fn name_copied(&self, copied: &CopiedSegment<D>) -> DiskResult<()> {
         let (disk, dir) = (&self.inner.disk, FileName::partition_dir(copied.key));
         for ((name, _), kind) in copied.files.iter().zip(KINDS) {
@@ -364,7 +369,7 @@ impl<D: Disk> Shard<D> {
             if kind == SegmentFile::TxnIndex && copied.index.aborted.is_empty() {
                 disk.remove(name).await?;
             } else if let Err(error) = disk.rename(name, &to).await {
-                // It may yet happen, and must not once the segment has records.
+                // The rename may still complete after the segment has records. Remove its source to prevent that.
                 while disk.remove(name).await.is_err() && !self.is_stopping() {
                     self.inner.ticked.wait().await;
                 }
@@ -380,16 +385,16 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// The partition, if its log ends where that segment begins, and nothing has happened that voids it.
+    /// The copy's partition, if the copy is still valid and starts at the partition's log end offset.
     fn continued_by(&self, copied: &CopiedSegment<D>) -> Option<&Partition<D>> {
         let (slot, generation, epoch) = copied.of;
         let partition = self.partitions.get(slot as usize)?.as_deref()?;
-        let ends_there = partition.log_end() == copied.index.base() && partition.head.active().bytes == 0;
-        (ends_there && partition.generation == generation && takes_copies(partition, epoch))
+        let is_contiguous = partition.log_end() == copied.index.base() && partition.head.active().bytes == 0;
+        (is_contiguous && partition.generation == generation && takes_copies(partition, epoch))
             .then_some(partition)
     }
 
-    /// Lets go of a segment that is on its way in, if it is void. Who is at work on it finds that out himself.
+    /// Discards a partition's segment copy if it has become invalid. A claimed copy is checked when it is released.
     pub(super) fn drop_void_copied(&mut self, key: PartitionKey) {
         if let Some(Some(copied)) = self.copied.get(&key)
             && self.continued_by(copied).is_none()
@@ -415,7 +420,7 @@ fn takes_copies<D: Disk>(partition: &Partition<D>, epoch: LeaderEpoch) -> bool {
     partition.role == Role::Follows && partition.leader_epoch == epoch && !partition.fenced
 }
 
-/// The segment whose indexes a state has is closed, and an empty one behind it is active.
+/// Updates `state` after a roll: closes the previous segment's indexes and starts empty ones.
 fn leave_segment(state: &mut PartitionState) {
     state.generation += 1;
     state.aborted.close(state.index.base(), state.index.aborted.whole());

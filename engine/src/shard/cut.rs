@@ -1,16 +1,17 @@
-//! A log is cut: it ends at an earlier offset from now on, as a new leader asks of a follower whose log parts from its own.
+//! Log truncation, which a leader requests when a follower's log has diverged from its own.
 //!
-//! Names and numbers change, never the place of a record that stays. The order:
+//! Truncation changes metadata and removes files, but never moves a retained record.
 //!
-//! | step | a crash behind it leaves |
+//! | step | state after a crash |
 //! |---|---|
-//! | 1 the partition comes to rest: all of it is in its segments, flushed | the log as it was |
-//! | 2 its state up to the cut goes into the journal under the next generation, and counts in memory | the log as it was, or cut |
-//! | 3 that is durable | the log cut, and files that nobody names |
-//! | 4 the files behind the cut are removed | the log cut |
+//! | 1. Quiesce the partition, flushing all its data to segments | the original log |
+//! | 2. Journal the truncated state under the next generation, and apply it in memory | original or truncated |
+//! | 3. Wait until that entry is durable | the truncated log and orphaned files |
+//! | 4. Remove the files after the truncation point | the truncated log |
 //!
-//! Example: segments 0, 40 and 80 of a log up to 95 are cut at 62. Segment 40 ends with the batch before 62: its last,
-//! partial block stands in the state, as it does in a checkpoint. Segment 80 goes. The next batch begins segment 62.
+//! Example: a log with segments 0, 40 and 80 ends at 95 and is truncated to 62. Segment 40 now ends with the batch
+//! before 62, and its last partial block is stored in the journaled state, as in a checkpoint. Segment 80 is deleted.
+//! The next batch starts segment 62.
 
 use std::ops::Range;
 
@@ -26,37 +27,39 @@ use crate::partition::stored::PartitionState;
 use crate::shard::reads::fetched::FetchError;
 use crate::shard::reads::source::SegmentSource;
 
-/// Why a log was not cut.
+/// Why a log could not be truncated.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CutError {
-    /// The shard does not host it.
+    /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     UnknownPartition,
-    /// Whoever asks is not its newest leader.
-    #[error("leader epoch {} has ended: the partition is led under {}", .asked.0, .current.0)]
+    /// The request comes from a leader with a stale epoch.
+    #[error("leader epoch {} is stale; the current epoch is {}", .asked.0, .current.0)]
     StaleEpoch {
-        /// The epoch of who asked.
+        /// The leader epoch in the request.
         asked: LeaderEpoch,
-        /// The newest that is known.
+        /// The latest known leader epoch.
         current: LeaderEpoch,
     },
-    /// Not between the log start and the log end.
+    /// The offset is not between the log start offset and the log end offset.
     #[error("offset {asked} is not between {log_start} and {log_end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         asked: Offset,
-        /// The first offset kept.
+        /// The log start offset.
         log_start: Offset,
-        /// The offset of the next record.
+        /// The log end offset.
         log_end: Offset,
     },
-    /// A batch, or damage, reaches over it.
+    /// The offset is inside a batch or a corrupt range.
     #[error("no batch begins at offset {0}")]
     NoBoundary(Offset),
-    /// Which transactions were open there is not known until this is read again or put back from a copy.
-    #[error("offsets {} to {} must be read for it, and are fenced: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
+    /// The transactions open at the truncation point cannot be determined until this quarantined range is readable
+    /// again or has been repaired.
+    #[error("truncation must read offsets {} to {}, which are quarantined: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
     Fenced(DamagedRange),
-    /// It cannot be written now, or the shard stops. If it was under way, a restart tells what became of it.
+    /// The partition cannot be written, or the shard is shutting down. If the truncation had already begun, its outcome
+    /// is known only after a restart.
     #[error("the partition is offline")]
     Offline,
     /// The disk failed.
@@ -74,7 +77,7 @@ impl From<Unrest> for CutError {
     }
 }
 
-/// Why the place of `to` could not be found.
+/// Converts an error from reading the log up to the truncation offset `to`.
 fn not_found(error: FetchError, to: Offset) -> CutError {
     match error {
         FetchError::Disk(error) => CutError::Disk(error),
@@ -84,28 +87,29 @@ fn not_found(error: FetchError, to: Offset) -> CutError {
     }
 }
 
-/// A segment up to an offset.
+/// The part of a segment that survives truncation.
 struct Kept {
     index: IndexTail,
     bytes: u32,
-    /// Its last, partial block.
+    /// The last, partial block.
     open: Vec<u8>,
 }
 
 impl<D: Disk> Shard<D> {
-    /// Ends a partition's log at `to`, where a batch begins, or the log starts or ends, on the word of its leader under `epoch`.
-    /// Epochs, high watermark and producers are as they were there, and what is appended next
-    /// goes on from it. Durable when this returns: do not drop it before.
+    /// Truncates a partition's log to `to` at the request of the leader of `epoch`. `to` must be a batch boundary, the
+    /// log start offset or the log end offset. Leader epochs, the high watermark and producer state are rolled back to
+    /// match. The result is durable on return. This method is not cancel-safe.
     ///
-    /// A log that took nothing since its journal was damaged goes on too: its leader has what is missing.
+    /// This also lifts a quarantine caused by journal corruption, since the leader has the missing records.
     ///
     /// # Errors
-    /// See [`CutError`]. The log is as it was then, but for [`CutError::Offline`]; `epoch` is known all the same.
+    /// See [`TruncateError`]. The log is unchanged, except possibly after [`TruncateError::Offline`]. A failed
+    /// truncation may still have recorded `epoch` as the latest leader epoch.
     pub async fn cut(&self, key: PartitionKey, to: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
         let slot = self.rest(key).await?;
-        let cut = self.cut_rested(slot, key, to, epoch).await;
+        let result = self.cut_rested(slot, key, to, epoch).await;
         self.end_rest(slot);
-        cut
+        result
     }
 
     async fn cut_rested(
@@ -132,30 +136,30 @@ impl<D: Disk> Shard<D> {
             }
             PartitionState { producers: partition.producers.clone(), ..partition.to_state() }
         };
-        let kept = if to == state.log_start { None } else { self.kept_below(key, to).await? };
+        let retained = if to == state.log_start { None } else { self.kept_below(key, to).await? };
         if !planted(Bug::ProducersNotCut) {
             state.producers = self.producers_below(&state, to).await?;
         }
-        self.end_at(&mut state, to, kept);
+        self.end_at(&mut state, to, retained);
         self.put_state(slot, state, epoch, |base| base >= to).await?;
-        tracing::info!(partition = %key, end = to.0, epoch = epoch.0, "a log was cut");
+        tracing::info!(partition = %key, end = to.0, epoch = epoch.0, "log truncated: its tail was cut off at the reported end offset");
         Ok(())
     }
 
-    /// Begins a partition's log anew at `at`, behind its end or before its start: what its leader has begins there. Durable when this
-    /// returns: do not drop it before.
+    /// Discards a partition's log and restarts it at the leader's log start offset `at`, which must be outside the
+    /// local log. The result is durable on return. This method is not cancel-safe.
     ///
     /// # Errors
-    /// As [`Shard::cut`].
+    /// See [`Shard::truncate`].
     pub async fn begin_at(&self, key: PartitionKey, at: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
         self.restart_log(key, at, epoch, |log| !log.contains(&at)).await
     }
 
-    /// Discards a partition's log and restarts it empty at `at`, which may be any offset. Durable when this returns: do not drop
-    /// it before.
+    /// Discards a partition's log and restarts it empty at `at`, which may be any offset. The result is durable on
+    /// return. This method is not cancel-safe.
     ///
     /// # Errors
-    /// As [`Shard::cut`].
+    /// See [`Shard::truncate`].
     pub async fn reset_log(&self, key: PartitionKey, at: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
         self.restart_log(key, at, epoch, |_| true).await
     }
@@ -168,7 +172,7 @@ impl<D: Disk> Shard<D> {
         may_discard: impl Fn(Range<Offset>) -> bool,
     ) -> Result<(), CutError> {
         let slot = self.rest(key).await?;
-        let begun = async {
+        let result = async {
             let mut state = {
                 let mut guard = self.inner.state.borrow_mut();
                 let partition = guard.partition(slot).ok_or(CutError::UnknownPartition)?;
@@ -184,8 +188,8 @@ impl<D: Disk> Shard<D> {
                 partition.to_state()
             };
             state.generation += 1;
-            let (is_back, now) = (at < state.segments.end(), self.inner.now.get());
-            match is_back {
+            let (moves_backward, now) = (at < state.segments.end(), self.inner.now.get());
+            match moves_backward {
                 true => state.segments.cut(at, None, now),
                 false => state.segments.skip_to(at, now),
             }
@@ -194,94 +198,99 @@ impl<D: Disk> Shard<D> {
             state.aborted = Default::default();
             (state.index, state.open, state.sealed, state.cleaned) =
                 (IndexTail::new(at), Vec::new(), true, at);
-            self.put_state(slot, state, epoch, |base| base < at || is_back).await
+            self.put_state(slot, state, epoch, |base| base < at || moves_backward).await
         };
-        let begun = begun.await;
+        let result = result.await;
         self.end_rest(slot);
-        if begun.is_ok() {
-            tracing::info!(partition = %key, start = at.0, "a log begins anew where its leader's does");
+        if result.is_ok() {
+            tracing::info!(partition = %key, start = at.0, "discarded the local log and restarted it at the leader's log start offset");
         }
-        begun
+        result
     }
 
-    /// A state that was made of a partition at rest counts from now on, and the files of segments that it does not name go.
+    /// Journals and applies a new state for a quiesced partition, then deletes the segments whose base offsets match
+    /// `is_obsolete`.
     pub(super) async fn put_state(
         &self,
         slot: u32,
         state: PartitionState,
         epoch: LeaderEpoch,
-        is_gone: impl Fn(Offset) -> bool,
+        is_obsolete: impl Fn(Offset) -> bool,
     ) -> Result<(), CutError> {
         let (key, now) = (state.key, self.inner.now.get());
-        // It took a while to get here: a later leader may count on what this one wants cut.
-        let is_due = |partition: &Partition<D>| partition.leader_epoch == epoch;
-        let restate = |shard: &mut State<D>| shard.restate(slot, state.clone(), now);
-        let ticket = self.push_state(slot, &state, is_due, restate).await.map_err(|error| match error {
+        // Recheck the epoch: a leader elected in the meantime may depend on the records being truncated.
+        let is_current = |partition: &Partition<D>| partition.leader_epoch == epoch;
+        let apply = |shard: &mut State<D>| shard.restate(slot, state.clone(), now);
+        let ticket = self.push_state(slot, &state, is_current, apply).await.map_err(|error| match error {
             Unrest::Overtaken => {
                 CutError::StaleEpoch { asked: epoch, current: self.leader_epoch(key).unwrap_or_default() }
             }
             error => error.into(),
         })?;
         self.inner.committed.notify();
-        // Whoever appends now stands behind it in the journal.
+        // Appends can resume, because they follow the state entry in the journal.
         self.take_appends(slot);
         if !self.until_stated(ticket).await {
             return Err(CutError::Offline);
         }
-        let removed = self.remove_segments(key, is_gone).await;
+        let removed = self.remove_segments(key, is_obsolete).await;
         self.inner.state.borrow_mut().segments.forget_all(key);
         if let Err(error) = removed {
-            tracing::warn!(partition = %key, %error, "files of a log that was cut stay until the next start");
+            tracing::warn!(partition = %key, %error, "failed to delete truncated segments; they will be removed at the next startup");
         }
         Ok(())
     }
 
-    /// The producers as they were at `to`. Where memory does not reach so far back the log is read, from the last snapshot on.
+    /// Rebuilds the producer state as of `to`. If the in-memory history is too short, replays the log from the last
+    /// snapshot.
     async fn producers_below(&self, state: &PartitionState, to: Offset) -> Result<ProducerTable, CutError> {
-        let later = &state.producers;
-        let mut producers = later.snapshot_below(to);
-        let lacks_ends = later.has_transactions() && to < later.ends_known_from();
-        let lost = later.lost_below(to);
-        if !lacks_ends && lost.is_empty() {
+        let current = &state.producers;
+        let mut producers = current.snapshot_below(to);
+        let lacks_txn_history = current.has_transactions() && to < current.ends_known_from();
+        let lost = current.lost_below(to);
+        if !lacks_txn_history && lost.is_empty() {
             return Ok(producers);
         }
         let _reading = self.begin_reading().await;
         let base = state.segments.find(to).map_or(to, |segment| segment.base);
         let read = match self.producers_at(state.key, base, to).await {
             Ok(read) => read,
-            // Nothing is left that a transaction could hold back.
-            Err(error) if lacks_ends && to > state.log_start => return Err(not_found(error, to)),
-            // Damage may hide the last batch of a producer, whose next one would be refused for ever: better that any may come.
+            // Transaction state is required unless truncation empties the log.
+            Err(error) if lacks_txn_history && to > state.log_start => return Err(not_found(error, to)),
+            // Corruption may hide a producer's last batch, and stale state would reject its next batch forever.
+            // Dropping the producer's state instead accepts any sequence number.
             Err(error) => {
-                tracing::warn!(partition = %state.key, %error, producers = lost.len(), "a cut forgets producers");
+                tracing::warn!(partition = %state.key, %error, producers = lost.len(), "producer state lost during truncation; duplicates are possible");
                 return Ok(producers);
             }
         };
-        if lacks_ends {
+        if lacks_txn_history {
             producers.adopt_transactions(&read);
         }
-        lost.into_iter().for_each(|producer| producers.recall(producer, &read, later));
+        lost.into_iter().for_each(|producer| producers.recall(producer, &read, current));
         Ok(producers)
     }
 
-    /// What is known of a partition as if its log had never gone beyond `to`.
-    fn end_at(&self, state: &mut PartitionState, to: Offset, kept: Option<Kept>) {
+    /// Rolls the segments, indexes and leader epochs in `state` back to offset `to`.
+    fn end_at(&self, state: &mut PartitionState, to: Offset, retained: Option<Kept>) {
         let now = self.inner.now.get();
         state.generation += u32::from(!planted(Bug::CutWithoutGeneration));
-        state.segments.cut(to, kept.as_ref().map(|kept| (&kept.index, kept.bytes)), now);
+        state.segments.cut(to, retained.as_ref().map(|retained| (&retained.index, retained.bytes)), now);
         state.epochs.truncate_from_end(to);
         if planted(Bug::TransactionsNotCut) {
             state.producers.forget_open();
         }
-        state.aborted.forget(kept.as_ref().map_or(to, |kept| kept.index.base()), Offset(i64::MAX));
+        state
+            .aborted
+            .forget(retained.as_ref().map_or(to, |retained| retained.index.base()), Offset(i64::MAX));
         state.damages.truncate_from_end(to);
         state.cleaned = state.cleaned.min(to);
-        (state.sealed, state.fenced) = (kept.is_none(), false);
-        (state.index, state.open) =
-            kept.map_or_else(|| (IndexTail::new(to), Vec::new()), |kept| (kept.index, kept.open));
+        (state.sealed, state.fenced) = (retained.is_none(), false);
+        (state.index, state.open) = retained
+            .map_or_else(|| (IndexTail::new(to), Vec::new()), |retained| (retained.index, retained.open));
     }
 
-    /// The last segment that has anything left below `to`, up to there.
+    /// Finds the last segment with data below `to` and returns the part of it to retain.
     async fn kept_below(&self, key: PartitionKey, to: Offset) -> Result<Option<Kept>, CutError> {
         let _reading = self.begin_reading().await;
         let bases: Vec<Offset> = {
@@ -294,7 +303,7 @@ impl<D: Disk> Shard<D> {
             let mut index = self.index_below(&source, to).await?;
             let mut end = self.count_below(&source, to, &mut index).await?;
             if u64::from(index.end()) > end {
-                // The index led astray.
+                // The index is inconsistent with the log, so rebuild it from the start of the segment.
                 index = IndexTail::begun(base, index.aborted);
                 end = self.count_below(&source, to, &mut index).await?;
             }
@@ -309,15 +318,16 @@ impl<D: Disk> Shard<D> {
         Ok(None)
     }
 
-    /// Counts the batches of a segment below `to`, from the last one that its indexes name. Gives where they end.
+    /// Adds a segment's batches below `to` to `index`, starting at the last indexed batch. Returns the file position
+    /// where they end.
     async fn count_below(
         &self,
         source: &SegmentSource<D>,
         to: Offset,
         index: &mut IndexTail,
     ) -> Result<u64, CutError> {
-        // What damage hides may be read again later, and be as young as anything that the segment held.
-        let (interval, youngest) = {
+        // A corrupt range may become readable later, so assume that it holds the segment's maximum timestamp.
+        let (interval, max_timestamp) = {
             let state = self.inner.state.borrow();
             let partition = state.by_key(source.key).ok_or(CutError::UnknownPartition)?;
             let segment = partition.written.find(source.base);
@@ -326,44 +336,44 @@ impl<D: Disk> Shard<D> {
         let near = if index.end() == 0 { source.base } else { to.plus(-1) };
         let walk = self.walk_from(source, near).await;
         let (mut walk, mut last) = (walk.map_err(|error| not_found(error, to))?, None);
-        let behind = self.find_batch(source, &mut walk, |found| {
-            let is_behind = found.header.base_offset() >= to;
-            if !is_behind {
-                index.on_unread(found.position as u32, youngest);
+        let first_removed = self.find_batch(source, &mut walk, |found| {
+            let is_removed = found.header.base_offset() >= to;
+            if !is_removed {
+                index.on_unread(found.position as u32, max_timestamp);
                 index.on_batch(&found.header, found.position as u32, interval);
                 last = Some((found.position + found.bytes as u64, found.header.next_offset()));
             }
-            is_behind
+            is_removed
         });
-        let behind = behind.await.map_err(|error| not_found(error, to))?;
+        let first_removed = first_removed.await.map_err(|error| not_found(error, to))?;
         let state = self.inner.state.borrow();
-        let damages = &state.by_key(source.key).ok_or(CutError::UnknownPartition)?.damages;
-        let damaged = damages.holding(to);
-        let is_divided = damaged.is_some_and(|range| range.first < to);
-        if is_divided || last.is_some_and(|(_, next)| next > to) {
+        let corrupt_ranges = &state.by_key(source.key).ok_or(CutError::UnknownPartition)?.damages;
+        let corrupt = corrupt_ranges.holding(to);
+        let splits_range = corrupt.is_some_and(|range| range.first < to);
+        if splits_range || last.is_some_and(|(_, next)| next > to) {
             return Err(CutError::NoBoundary(to));
         }
-        // The walk passes over damage, and this begins at `to`.
-        let end = match damaged.filter(|range| range.segment == source.base) {
+        // The scan skips corrupt ranges. If one starts at `to`, truncate at its position.
+        let end = match corrupt.filter(|range| range.segment == source.base) {
             Some(range) => range.position.into(),
-            None => behind.map_or(source.end, |found| found.position),
+            None => first_removed.map_or(source.end, |found| found.position),
         };
-        index.on_unread(end as u32, youngest);
+        index.on_unread(end as u32, max_timestamp);
         Ok(end)
     }
 
-    /// The indexes of a segment with the entries of batches that end below `to`.
+    /// A segment's indexes, restricted to batches that end below `to`.
     async fn index_below(&self, source: &SegmentSource<D>, to: Offset) -> Result<IndexTail, CutError> {
-        let held = {
+        let in_memory = {
             let state = self.inner.state.borrow();
             let index = &state.by_key(source.key).ok_or(CutError::UnknownPartition)?.segment.index;
             (index.base() == source.base).then(|| index.clone())
         };
-        let offsets = held.as_ref().map(|index| index.offsets.clone());
+        let offsets = in_memory.as_ref().map(|index| index.offsets.clone());
         let offsets = self.entries_below(source, SegmentFile::Index, (offsets, ()), to).await?;
-        let times = held.as_ref().map(|index| index.times.clone());
+        let times = in_memory.as_ref().map(|index| index.times.clone());
         let times = self.entries_below(source, SegmentFile::TimeIndex, (times, ()), to).await?;
-        let aborted = self.aborted_below(source, held.map(|index| index.aborted), to).await?;
+        let aborted = self.aborted_below(source, in_memory.map(|index| index.aborted), to).await?;
         Ok(match (offsets, times) {
             (Some(offsets), Some(times)) => IndexTail::resumed(source.base, offsets, times, aborted),
             _ => IndexTail::begun(source.base, aborted),
@@ -374,7 +384,7 @@ impl<D: Disk> Shard<D> {
     async fn aborted_below(
         &self,
         source: &SegmentSource<D>,
-        held: Option<FileTail<AbortedTxn>>,
+        in_memory: Option<FileTail<AbortedTxn>>,
         to: Offset,
     ) -> Result<FileTail<AbortedTxn>, CutError> {
         let closed = {
@@ -382,10 +392,10 @@ impl<D: Disk> Shard<D> {
             let partition = state.by_key(source.key).ok_or(CutError::UnknownPartition)?;
             partition.aborted.of(source.base).map(|index| index.sums.clone())
         };
-        if closed.is_none() && held.as_ref().is_none_or(FileTail::is_empty) {
+        if closed.is_none() && in_memory.as_ref().is_none_or(FileTail::is_empty) {
             return Ok(FileTail::new());
         }
-        let known = (held, closed.unwrap_or_default());
+        let known = (in_memory, closed.unwrap_or_default());
         if let Some(below) = self.entries_below(source, SegmentFile::TxnIndex, known, to).await? {
             return Ok(below);
         }
@@ -396,13 +406,13 @@ impl<D: Disk> Shard<D> {
         Ok(below)
     }
 
-    /// One of them, from its end that is `held` if the segment is active, or else from a file of which `check` knows. `None` if that
-    /// cannot be read or does not hold.
+    /// Loads the entries below `to` of one index. An active segment supplies its `in_memory` tail; otherwise the file
+    /// is read and verified with `check`. Returns `None` if the file is unreadable or corrupt.
     async fn entries_below<E: Entry>(
         &self,
         source: &SegmentSource<D>,
         kind: SegmentFile,
-        (held, check): (Option<FileTail<E>>, E::Check),
+        (in_memory, check): (Option<FileTail<E>>, E::Check),
         to: Offset,
     ) -> DiskResult<Option<FileTail<E>>> {
         let read = async |at: u64, bytes: usize| {
@@ -415,7 +425,7 @@ impl<D: Disk> Shard<D> {
             let read = self.inner.disk.read(&file, at, bytes.next_multiple_of(BLOCK)).await;
             read.map_or_else(|_| Vec::new(), |chunk| chunk.to_vec())
         };
-        let mut tail = match held {
+        let mut tail = match in_memory {
             Some(tail) => tail,
             None => {
                 let file = match self.handle(source.key, source.revision, source.base, kind).await {
@@ -437,26 +447,31 @@ impl<D: Disk> Shard<D> {
         Ok(Some(tail))
     }
 
-    /// Removes the files of segments by where they begin. Nobody writes the partition meanwhile.
-    async fn remove_segments(&self, key: PartitionKey, is_gone: impl Fn(Offset) -> bool) -> DiskResult<()> {
+    /// Deletes the segments whose base offsets match `is_obsolete`. The caller must hold the partition's write lock.
+    async fn remove_segments(
+        &self,
+        key: PartitionKey,
+        is_obsolete: impl Fn(Offset) -> bool,
+    ) -> DiskResult<()> {
         let dir = FileName::partition_dir(key);
-        let mut left = self.inner.disk.list(&dir).await?;
-        left.retain(|entry| SegmentFile::parse(entry.name.base()).is_some_and(|(base, _)| is_gone(base)));
-        for entry in &left {
+        let mut obsolete = self.inner.disk.list(&dir).await?;
+        obsolete
+            .retain(|entry| SegmentFile::parse(entry.name.base()).is_some_and(|(base, _)| is_obsolete(base)));
+        for entry in &obsolete {
             self.delete_file(&entry.name, entry.len).await?;
             self.inner.state.borrow_mut().segments.unanswered.remove(&entry.name);
         }
-        if left.is_empty() { Ok(()) } else { self.inner.disk.sync_dir(&dir).await }
+        if obsolete.is_empty() { Ok(()) } else { self.inner.disk.sync_dir(&dir).await }
     }
 }
 
 impl<D: Disk> State<D> {
-    /// A state that was just made of a partition counts from now on.
+    /// Replaces a partition's in-memory state with `state`.
     fn restate(&mut self, slot: u32, state: PartitionState, now: Now) {
         self.forget_read(state.key);
         let Some(partition) = self.partition(slot) else { return };
         *partition = partition.renewed(state);
-        // No block of the segment that holds the end is written behind it: who still writes there harms nobody.
+        // Roll, so that new batches go to a new file where a delayed write to the truncated segment cannot hit them.
         partition.head.roll(now);
         self.note_change(slot);
     }

@@ -1,8 +1,9 @@
-//! A partition goes to another core while both run: what the shards of the two do for it. In which order, and what a crash
-//! leaves between the steps, is in `node/moves/run.rs`.
+//! The shard operations that move a partition between two running cores. `node/moves/run.rs` describes their order and
+//! crash safety.
 //!
-//! The old core's checkpoints go on to name what left it until both of the new core's do. A start believes the state with the
-//! highest generation, so a name too many does no harm, and a checkpoint or a frame that is damaged costs no partition.
+//! The old core keeps the partition in its checkpoints until both of the new core's checkpoints include it. Recovery
+//! uses the state with the highest generation, so the duplicate is harmless, and one corrupt checkpoint or frame cannot
+//! lose the partition.
 
 use super::rest::Unrest;
 use super::state::Shard;
@@ -12,12 +13,12 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::{Partition, Rest};
 use crate::partition::stored::PartitionState;
 
-/// A partition that stands still on one core until somebody says what becomes of it.
+/// A token for a partition that stays quiesced until its move is completed or aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub struct Held(u32);
 
-/// What one core gives another of a partition that stands still: all of its records are in its segments.
+/// The state of a quiesced partition, sent to the core that takes it over. All its records are in segment files.
 #[derive(Debug)]
 pub struct Handed {
     state: PartitionState,
@@ -26,38 +27,38 @@ pub struct Handed {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Brings a partition to rest, and gives all that another core must know of it. It is read on, and appends to it wait or are
-    /// sent away, until [`Shard::keep`], or [`Shard::leave`] and [`Shard::release`].
+    /// Quiesces a partition and returns the state that its new core needs. Reads continue. Appends wait or are rejected
+    /// until [`Shard::abort_move_out`], or until [`Shard::complete_move_out`] and [`Shard::release`].
     ///
     /// # Errors
-    /// See [`Unrest`].
+    /// See [`QuiesceError`].
     pub async fn offer(&self, key: PartitionKey) -> Result<(Held, Handed), Unrest> {
         let slot = self.rest(key).await?;
-        let handed = {
+        let handover = {
             let mut state = self.inner.state.borrow_mut();
-            // A write without an answer may land at any time, and only this core knows that it is under way.
+            // A timed-out write may still complete and only this core knows about it, so it prevents the move.
             let dir = FileName::partition_dir(key);
-            let is_certain =
+            let no_timeouts =
                 state.segments.unanswered.iter().all(|file| file.parent().as_ref() != Some(&dir));
-            state.partition(slot).filter(|partition| is_certain && !partition.fenced).map(|partition| {
+            state.partition(slot).filter(|partition| no_timeouts && !partition.fenced).map(|partition| {
                 let mut state = partition.to_state();
                 state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
                 Handed { state, taken: partition.taken }
             })
         };
-        if handed.is_none() {
+        if handover.is_none() {
             self.end_rest(slot);
         }
-        handed.map(|handed| (Held(slot), handed)).ok_or(Unrest::Offline)
+        handover.map(|handover| (Held(slot), handover)).ok_or(Unrest::Offline)
     }
 
-    /// Takes a partition over from another core. When this returns, the journal of this one has its state, durable; it is
-    /// read here, and stands still until [`Shard::release`] or [`Shard::disown`].
+    /// Takes over a partition from another core. On return its state is durable in this core's journal. It serves
+    /// reads, but stays quiesced until [`Shard::release`] or [`Shard::abort_move_in`].
     ///
     /// # Errors
-    /// See [`Unrest`]. It is not here then, but a later start may find its state.
-    pub async fn adopt(&self, hosted: HostedPartition, handed: Handed) -> Result<Held, Unrest> {
-        let Handed { state, taken } = handed;
+    /// See [`QuiesceError`]. The partition is then not hosted here, but recovery may still find its state entry.
+    pub async fn adopt(&self, hosted: HostedPartition, handover: Handed) -> Result<Held, Unrest> {
+        let Handed { state, taken } = handover;
         let slot = {
             let mut shard = self.inner.state.borrow_mut();
             if self.inner.settings.read_only || shard.slot(state.key).is_some() {
@@ -69,57 +70,57 @@ impl<D: Disk> Shard<D> {
                 rest: Rest::Begun { since: self.inner.now.get().mono, stays: false },
                 writing: true,
                 tended: true,
-                // What was read of it when it was here before does not count.
+                // Invalidate any data that was read while this core hosted the partition earlier.
                 revision: u64::from(state.generation) << u32::BITS,
                 ..Partition::from_state(hosted, state.clone(), &mut shard.shared)
             };
             shard.insert(partition)
         };
-        let stated = match self.push_state(slot, &state, |_| true, |_| ()).await {
+        let journaled = match self.push_state(slot, &state, |_| true, |_| ()).await {
             Ok(ticket) => self.until_durable(ticket).await.map_err(|_| Unrest::Offline),
             Err(error) => Err(error),
         };
-        if let Err(error) = stated {
+        if let Err(error) = journaled {
             self.disown(Held(slot));
             return Err(error);
         }
         Ok(Held(slot))
     }
 
-    /// A partition that was taken over stays with its old core after all.
-    pub fn disown(&self, held: Held) {
-        let key = self.inner.state.borrow().key_of(held.0);
+    /// Undoes [`Shard::begin_move_in`], leaving the partition with its old core.
+    pub fn disown(&self, quiesced: Held) {
+        let key = self.inner.state.borrow().key_of(quiesced.0);
         if let Some(key) = key {
             self.take_out(key);
             self.inner.state.borrow_mut().left.insert(key, None);
         }
-        self.release(held);
+        self.release(quiesced);
     }
 
-    /// A partition goes on here as before, after another core was given its state: under a generation above that one, for
-    /// nobody knows whether it became durable there.
-    pub async fn keep(&self, held: Held) {
+    /// Resumes a partition on this core after a failed move. The state sent to the other core may have become durable
+    /// there, so this journals a higher generation to supersede it.
+    pub async fn keep(&self, quiesced: Held) {
         loop {
             let ticked = self.inner.ticked.wait();
             let state = {
                 let mut state = self.inner.state.borrow_mut();
-                let Some(partition) = state.partition(held.0) else { break };
+                let Some(partition) = state.partition(quiesced.0) else { break };
                 if let Rest::Begun { stays, .. } = &mut partition.rest {
                     *stays = true;
                 }
                 PartitionState { generation: partition.generation + 2, ..partition.to_state() }
             };
             let pushed = self.push_state(
-                held.0,
+                quiesced.0,
                 &state,
                 |_| true,
                 |shard| {
-                    if let Some(partition) = shard.partition(held.0) {
+                    if let Some(partition) = shard.partition(quiesced.0) {
                         partition.generation = state.generation;
                     }
                 },
             );
-            // Whoever appends now stands behind it in the journal.
+            // Appends can resume, because they follow the state entry in the journal.
             if pushed.await.is_ok() {
                 break;
             }
@@ -128,11 +129,11 @@ impl<D: Disk> Shard<D> {
             }
             ticked.await;
         }
-        self.release(held);
+        self.release(quiesced);
     }
 
-    /// Another core has a partition that stands still here: it is forgotten, and its files are not touched. Waiters on it
-    /// wake, and are told to look again. False if it is at work or about to be: no other core has it.
+    /// Drops a quiesced partition that another core has taken over, without touching its files. Waiting requests wake
+    /// up and are redirected. Returns false if the partition is active here or its move is being aborted.
     #[must_use]
     pub fn leave(&self, key: PartitionKey) -> bool {
         let state = match self.inner.state.borrow().by_key(key) {
@@ -146,25 +147,26 @@ impl<D: Disk> Shard<D> {
         true
     }
 
-    /// A partition stands still no more, if it is here: it takes appends.
-    pub fn release(&self, held: Held) {
-        self.end_rest(held.0);
+    /// Resumes appends to a quiesced partition, if this shard still hosts it.
+    pub fn release(&self, quiesced: Held) {
+        self.end_rest(quiesced.0);
     }
 
-    /// Takes two checkpoints: both name what came to this core. False while a segment cannot be written.
+    /// Takes two checkpoints, so that both checkpoint files list the current partitions. Returns false if a segment
+    /// cannot be written.
     ///
     /// # Errors
-    /// The disk's.
+    /// Returns any disk error.
     pub async fn checkpoint_both(&self) -> DiskResult<bool> {
         Ok(self.take_checkpoint().await? && self.take_checkpoint().await?)
     }
 
-    /// Both checkpoints of their new cores name all partitions that left this one: its own need not any more.
+    /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include them.
     pub fn let_checkpoints_forget(&self) {
         self.inner.state.borrow_mut().left.values_mut().for_each(|state| *state = None);
     }
 
-    /// A partition is deleted, which may have left this core.
+    /// Removes any record that a now deleted partition moved away from this core.
     pub fn forget_left(&self, key: PartitionKey) {
         self.inner.state.borrow_mut().left.remove(&key);
     }

@@ -1,4 +1,4 @@
-//! The partitions that a shard hosts: they come, change their settings, and go.
+//! Creates, reconfigures and deletes the partitions of a shard.
 
 use super::state::Shard;
 use crate::base::{PartitionKey, TopicId};
@@ -8,16 +8,16 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 
-/// A replica that was taken out of memory, and whose files are there still.
+/// A replica that was removed from memory but whose files still exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Withdrawn {
-    /// Which.
+    /// The replica's partition.
     pub key: PartitionKey,
     slot: Option<u32>,
 }
 
 impl<D: Disk> Shard<D> {
-    /// Hosts a new, empty partition. It costs no file until its first records reach a segment.
+    /// Hosts a new, empty partition. No files are created until its first records are written to a segment.
     pub fn create(&self, hosted: HostedPartition) {
         let state = PartitionState::new(hosted.key, hosted.leader_epoch);
         let mut shard = self.inner.state.borrow_mut();
@@ -25,7 +25,8 @@ impl<D: Disk> Shard<D> {
         shard.insert(partition);
     }
 
-    /// Applies changed settings from the next append on. A partition that becomes durable has its earlier records flushed.
+    /// Applies new topic settings from the next append on. Switching from relaxed to durable also flushes earlier
+    /// records.
     pub fn update(&self, key: PartitionKey, settings: TopicSettings) {
         let mut state = self.inner.state.borrow_mut();
         let settings = state.shared.of(settings);
@@ -41,18 +42,18 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Bytes of a partition's log, those that are not in its segments yet included. `None` if the shard
-    /// does not host it.
+    /// The size of a partition's log in bytes, including batches not yet written to segments. `None` if the shard does
+    /// not host the partition.
     #[must_use]
     pub fn log_bytes(&self, key: PartitionKey) -> Option<u64> {
         self.inner.state.borrow().by_key(key).map(|p| p.head.bytes())
     }
 
-    /// Forgets a partition and gives its space back. Waiters on it wake and find it gone.
+    /// Deletes a partition and its files, and wakes the requests waiting on it.
     ///
     /// # Errors
-    /// The disk's. The partition is gone from memory all the same, and recovery hosts only what
-    /// the metadata names.
+    /// Returns any disk error. The partition is still removed from memory, and recovery does not restore it because it
+    /// is no longer in the metadata.
     pub async fn delete(&self, key: PartitionKey) -> DiskResult<()> {
         let time = self.offer_time(key);
         let Some(slot) = self.take_out(key) else { return Ok(()) };
@@ -65,35 +66,36 @@ impl<D: Disk> Shard<D> {
         self.remove_topic_dir(key.topic).await
     }
 
-    /// The cluster has moved a replica elsewhere: nothing is taken for it here from now on. Its files stay until
+    /// Stops hosting a replica that was reassigned to another broker. Its files remain until
     /// [`Shard::remove_withdrawn`].
     pub fn withdraw(&self, key: PartitionKey) -> Withdrawn {
         Withdrawn { key, slot: self.take_out(key) }
     }
 
-    /// Removes the files of replicas that were withdrawn, once no start would look for any of it. False if that cannot be now.
+    /// Deletes the files of withdrawn replicas, after checkpointing so that recovery no longer needs them. Returns
+    /// false if the checkpoints cannot be taken now.
     ///
     /// # Errors
-    /// The disk's.
-    pub async fn remove_withdrawn(&self, gone: &[Withdrawn]) -> DiskResult<bool> {
-        for slot in gone.iter().filter_map(|withdrawn| withdrawn.slot) {
+    /// Returns any disk error.
+    pub async fn remove_withdrawn(&self, replicas: &[Withdrawn]) -> DiskResult<bool> {
+        for slot in replicas.iter().filter_map(|withdrawn| withdrawn.slot) {
             self.until_let_go(slot).await;
         }
         self.until_certain(self.last_ticket()).await;
         if self.inner.closing.get() || self.inner.settings.read_only || !self.checkpoint_both().await? {
             return Ok(false);
         }
-        for Withdrawn { key, .. } in gone {
+        for Withdrawn { key, .. } in replicas {
             self.delete_dir(&FileName::partition_dir(*key)).await?;
             self.remove_topic_dir(key.topic).await?;
         }
         Ok(true)
     }
 
-    /// The partitions of a topic that have files here.
+    /// Lists the partitions of a topic that have a directory on this broker.
     ///
     /// # Errors
-    /// The disk's.
+    /// Returns any disk error.
     pub async fn partitions_with_files(&self, topic: TopicId) -> DiskResult<Vec<PartitionKey>> {
         let entries = self.inner.disk.list(&FileName::topic_dir(topic)).await?;
         let dirs = entries.iter().filter(|entry| entry.is_dir);
@@ -101,13 +103,14 @@ impl<D: Disk> Shard<D> {
         Ok(indexes.map(|index| PartitionKey { topic, index }).collect())
     }
 
-    /// Takes a partition out of memory, and gives its slot. Waiters on it wake and find it gone.
+    /// Removes a partition from memory, wakes the requests waiting on it, and returns its slot.
     pub(super) fn take_out(&self, key: PartitionKey) -> Option<u32> {
         let inner = &self.inner;
         let (slot, partition) = {
             let mut state = inner.state.borrow_mut();
             let slot = state.by_key.remove(&key)?;
-            let partition = state.partitions[slot as usize].take().expect("a key leads to its partition");
+            let partition =
+                state.partitions[slot as usize].take().expect("by_key contains only hosted partitions");
             state.forget_read(key);
             let holders = [partition.writing, partition.tended].into_iter().filter(|holds| *holds).count();
             state.segments.abandon(key, slot, holders);
@@ -117,15 +120,15 @@ impl<D: Disk> Shard<D> {
             (slot, partition)
         };
         drop(partition);
-        // Whoever waits for it need not any longer.
+        // Wake the requests that are waiting on the partition.
         inner.committed.notify();
         inner.room.notify();
-        // A checkpoint may have waited for it.
+        // A checkpoint may be waiting for the partition to be written.
         inner.files.notify();
         Some(slot)
     }
 
-    /// Waits until nobody holds a deleted partition: its files would be made again.
+    /// Waits until no task holds a lock on a removed partition, since such a task could recreate its files.
     async fn until_let_go(&self, slot: u32) {
         loop {
             let wait = self.inner.files.wait();

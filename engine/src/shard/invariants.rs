@@ -1,14 +1,14 @@
-//! What always holds of a core's storage, between any two of its steps.
+//! Invariants of a shard that hold at every await point.
 
 use super::state::{Inner, Shard, State};
 use crate::io::Disk;
 
 impl<D: Disk> Shard<D> {
-    /// Looks at the core and at one of its partitions, each in its turn: a simulated machine does after every step of
-    /// any task.
+    /// Checks the shard-wide invariants and those of one partition, selected round-robin by `turn`. The simulator calls
+    /// this after every task step.
     ///
     /// # Panics
-    /// If something does not hold.
+    /// Panics if an invariant is violated.
     pub fn check(&self, turn: usize) {
         let state = self.inner.state.borrow();
         self.inner.check(&state);
@@ -16,26 +16,30 @@ impl<D: Disk> Shard<D> {
             partition.check();
             assert!(
                 state.segments.any_dropped || !partition.dropped,
-                "the loss of {} is known",
+                "{} lost data in a failed flush, but the shard-wide flag is not set",
                 partition.key
             );
-            assert!(state.had_flaws || !partition.is_flawed(), "a flaw of {} is known", partition.key);
+            assert!(
+                state.had_flaws || !partition.is_flawed(),
+                "{} is unhealthy, but the shard-wide flag is not set",
+                partition.key
+            );
         }
     }
 }
 
 impl<D: Disk> Inner<D> {
-    /// What holds of the core as a whole, whatever the number of its partitions.
+    /// Checks the shard-wide invariants, in time independent of the number of partitions.
     pub(super) fn check(&self, state: &State<D>) {
         let (durable, next) = (self.durable.get(), state.sequence);
-        assert!(durable < next, "frame {durable} is durable, and {next} is open");
+        assert!(durable < next, "durable frame {durable} must precede open frame {next}");
         assert!(
             state.journal.flush_mark() < next,
-            "frame {} is flushed, and {next} is open",
+            "flushed frame {} must precede open frame {next}",
             state.journal.flush_mark()
         );
-        assert!(state.by_key.len() <= state.partitions.len(), "a partition has a slot");
-        assert!(state.segments.waiting() <= state.partitions.len(), "a partition stands in line once");
-        assert!(!self.is_offline() || self.offline.error().is_some(), "a core that is offline knows why");
+        assert!(state.by_key.len() <= state.partitions.len(), "every partition must have a slot");
+        assert!(state.segments.waiting() <= state.partitions.len(), "duplicate entry in the dirty queue");
+        assert!(!self.is_offline() || self.offline.error().is_some(), "an offline shard must have an error");
     }
 }

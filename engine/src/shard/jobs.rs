@@ -1,6 +1,6 @@
-//! What a shard does by itself, from its start to its end: the same on every machine that runs one.
+//! Starts a shard's background tasks. The server and the simulator share this code.
 //!
-//! Whoever serves clients starts [`Shard::start_jobs`]. The parts are there for scripts that want to be alone with one.
+//! A broker calls [`Shard::start_tasks`]. The other methods let tests run individual tasks in isolation.
 
 use std::time::Duration;
 
@@ -8,33 +8,33 @@ use crate::base::Now;
 use crate::io::{Disk, Runtime};
 use crate::shard::state::Shard;
 
-/// How often the free space of the disk is read.
+/// How often free disk space is checked.
 const LOOK_AT_SPACE: Duration = Duration::from_millis(250);
 
-/// How often retention looks whether it is due …
+/// How often the retention task checks whether a pass is due.
 const HOUSEKEEP_LOOK: Duration = Duration::from_secs(1);
-/// … and how often it is at least while the disk is nearly full.
+/// The longest interval between retention passes while the disk is nearly full.
 const HOUSEKEEP_SHORT: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Shard<D> {
-    /// Starts everything that a shard does without being asked. It learns every `tick` (50 to 100 ms) that time passes;
-    /// right before, `look` may tell it what only its process knows. Stop the jobs behind [`Shard::close`].
+    /// Starts all background tasks. The shard's clock advances every `tick` (50 to 100 ms), and `before_tick` runs
+    /// first so that the caller can pass in process-wide state. Stop the tasks only after [`Shard::close`] returns.
     #[must_use]
     pub fn start_jobs<R: Runtime<Disk = D>>(
         &self,
         runtime: &R,
         tick: Duration,
-        look: impl FnMut(Now) + 'static,
+        before_tick: impl FnMut(Now) + 'static,
     ) -> Vec<R::Job> {
-        let mut jobs = Vec::from(self.start_writes(runtime));
-        jobs.push(self.start_cleaner(runtime));
-        jobs.push(self.start_clock(runtime, tick, look));
-        jobs.push(runtime.start(housekeep(self.clone(), runtime.clone())));
-        jobs.push(runtime.start(watch_space(self.clone(), runtime.clone())));
-        jobs
+        let mut tasks = Vec::from(self.start_writes(runtime));
+        tasks.push(self.start_cleaner(runtime));
+        tasks.push(self.start_clock(runtime, tick, before_tick));
+        tasks.push(runtime.start(housekeep(self.clone(), runtime.clone())));
+        tasks.push(runtime.start(watch_space(self.clone(), runtime.clone())));
+        tasks
     }
 
-    /// Group commits, and the writer of segments behind them.
+    /// Starts the group commit and segment writer tasks.
     #[must_use]
     pub fn start_writes<R: Runtime<Disk = D>>(&self, runtime: &R) -> [R::Job; 2] {
         let (commits, writer) = (self.clone(), self.clone());
@@ -44,27 +44,27 @@ impl<D: Disk> Shard<D> {
         ]
     }
 
-    /// Compaction.
+    /// Starts the log compaction task.
     #[must_use]
     pub fn start_cleaner<R: Runtime<Disk = D>>(&self, runtime: &R) -> R::Job {
         let cleaner = self.clone();
         runtime.start(async move { cleaner.run_cleaner().await })
     }
 
-    /// The clock, see [`Shard::start_jobs`].
+    /// Starts the task that calls [`Shard::tick`]. See [`Shard::start_tasks`] for the parameters.
     #[must_use]
     pub fn start_clock<R: Runtime<Disk = D>>(
         &self,
         runtime: &R,
         tick: Duration,
-        mut look: impl FnMut(Now) + 'static,
+        mut before_tick: impl FnMut(Now) + 'static,
     ) -> R::Job {
         let (shard, time) = (self.clone(), runtime.clone());
         runtime.start(async move {
             loop {
                 time.beat(tick).await;
                 let now = time.now();
-                look(now);
+                before_tick(now);
                 shard.slept(time.asleep());
                 shard.tick(now);
             }
@@ -72,14 +72,14 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Retention.
-async fn housekeep<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, time: R) {
-    let mut last = time.monotonic();
+/// Applies retention periodically.
+async fn housekeep<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: R) {
+    let mut last = runtime.monotonic();
     loop {
-        let every = Duration::from_millis(shard.retention_check_interval_ms());
-        time.sleep(every.min(HOUSEKEEP_LOOK)).await;
-        let due = if shard.is_tight_of_space() { every.min(HOUSEKEEP_SHORT) } else { every };
-        let now = time.now();
+        let interval = Duration::from_millis(shard.retention_check_interval_ms());
+        runtime.sleep(interval.min(HOUSEKEEP_LOOK)).await;
+        let due = if shard.is_tight_of_space() { interval.min(HOUSEKEEP_SHORT) } else { interval };
+        let now = runtime.now();
         if now.mono.since(last) >= due {
             shard.housekeep(now).await;
             last = now.mono;
@@ -87,19 +87,19 @@ async fn housekeep<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, time: R) {
     }
 }
 
-/// The free space, and whether the wall clock is right.
-async fn watch_space<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, time: R) {
+/// Periodically checks free disk space and clock synchronization, and persists the wall-clock time.
+async fn watch_space<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: R) {
     let core = shard.inner.core.0;
     while !shard.has_lost_directory() {
-        if let Err(error) = shard.look_at_space(time.now()).await {
-            tracing::warn!(core, %error, "the disk's space");
+        if let Err(error) = shard.look_at_space(runtime.now()).await {
+            tracing::warn!(core, %error, "failed to check free disk space; will retry");
         }
-        if shard.waits_for_clock() && time.is_clock_synchronised() {
-            shard.clock_synchronised(time.now());
+        if shard.waits_for_clock() && runtime.is_clock_synchronised() {
+            shard.clock_synchronised(runtime.now());
         }
-        if let Err(error) = shard.remember_time(time.now()).await {
-            tracing::warn!(core, %error, "the time was not written down");
+        if let Err(error) = shard.remember_time(runtime.now()).await {
+            tracing::warn!(core, %error, "failed to persist the wall-clock time");
         }
-        time.sleep(LOOK_AT_SPACE).await;
+        runtime.sleep(LOOK_AT_SPACE).await;
     }
 }

@@ -1,8 +1,8 @@
-//! A batch that has memory beside the pool.
+//! Tracks a batch that is too large for the buffer pool.
 
 use crate::base::Instant;
 
-/// The last batch that was given memory beside the pool.
+/// The most recent batch that was allocated outside the buffer pool.
 #[derive(Clone, Copy)]
 pub(super) struct Large {
     pub(super) slot: u32,

@@ -1,50 +1,55 @@
-//! One core's storage: where log, journal and reads meet.
+//! The storage engine of one core: partition logs, the journal (a write-ahead log) and the read path.
 //!
-//! A [`Shard`] owns the partitions of one core. An append goes into the open journal frame; the
-//! commit loop writes and flushes the frame and only then makes its batches visible; the writer
-//! copies them into their segments behind the acknowledgement and takes checkpoints, so that
-//! journal files can be used again.
+//! A [`Shard`] owns the partitions of one core. An append adds a batch to the open journal frame. The group commit
+//! writes and flushes the frame, and only then makes its batches visible. After the acknowledgement, the segment writer
+//! copies the batches to their segments and takes checkpoints so that journal files can be reused.
+//!
+//! Terms:
+//! - A *frame* is the unit of group commit: one journal write with entries for any number of partitions.
+//! - An *extent* is the block-aligned part of large batches, written directly to the segment instead of the journal.
+//! - The *open block* is the last, partial 4 KiB block of a partition's active segment.
+//! - A *slot* is a partition's index in the shard's partition table.
 //!
 //! Invariants:
-//! - nothing is visible or acknowledged before the frame that holds it is durable (on a relaxed
-//!   topic: written);
-//! - `log start <= high watermark`, `written end <= high watermark <= log end` for every partition;
-//! - a frame is durable when it and the blocks that its extents put into segments are; an extent
-//!   lies in blocks that the file has, under names that are durable;
-//! - a segment holds full blocks only; the open block of each partition stands in memory and in the
-//!   checkpoint, so a block that was acknowledged is never rewritten on the strength of itself;
-//! - a journal file is used again only when a checkpoint covers every frame in it.
+//! - A batch is neither visible nor acknowledged before its frame is durable (for a relaxed topic: written).
+//! - For every partition, `log start <= high watermark` and `written end <= high watermark <= log end`.
+//! - A frame is durable only when its extents are too. Extents go only to allocated blocks of files with durable
+//!   directory entries.
+//! - An active segment file receives only full blocks. The open block is kept in memory and in the checkpoint, so the
+//!   only copy of acknowledged data is never overwritten.
+//! - A journal file is reused only after a checkpoint covers all its frames.
 //!
-//! Jobs are `async` over [`crate::io::Disk`]; no borrow of the state is held across an await.
+//! Background tasks are `async` over [`crate::io::Disk`]. They never hold a borrow of the state across an await.
 //!
-//! | place | job |
+//! | module | responsibility |
 //! |---|---|
-//! | `state` | everything a core has in memory, and the signals between its jobs |
-//! | `settings` | what it is opened with |
-//! | `open`, `hosting`, `close` | its life, and that of its partitions |
-//! | `jobs` | what it does by itself |
-//! | `rest` | a partition stands still, and all that is known of it goes into a journal |
-//! | `cut` | its log ends earlier |
+//! | `state` | in-memory state, and the signals between tasks |
+//! | `settings` | shard configuration |
+//! | `open`, `close` | startup and clean shutdown |
+//! | `hosting` | creating, reconfiguring and deleting partitions |
+//! | `tasks` | starting the background tasks |
+//! | `quiesce` | pausing a partition and journaling its full state |
+//! | `truncate` | log truncation |
 //! | `committed` | which records of a replica are known to have been committed |
-//! | `replicate` | other brokers have replicas: what they are given, and what comes from a leader |
-//! | `copied` | closed segments come from a leader, file to file |
+//! | `replicate` | leader-side reads and follower-side appends for replication |
+//! | `segment_copy` | copying closed segments from the leader, bypassing the journal |
 //! | `tombstones` | which tombstones and transaction markers other replicas still need |
-//! | `hand_over` | it goes to another core |
-//! | `append`, `large` | a checked batch gets its place in the open journal frame |
-//! | `producers` | how many of them it remembers |
-//! | `storage_refusals` | which error follows a batch that the disk could not take |
-//! | `ticket`, `changes` | when it may be acknowledged, and who else should look |
-//! | `journal` | makes it durable |
-//! | `segments` | copies it to its segment, and deletes that in the end |
-//! | `checkpoint` | so that journal files can be used again |
-//! | `reads` | gives it to whoever asks |
-//! | `cleaner` | keeps the last record of each key |
-//! | `damage` | what a disk does to it |
-//! | `health` | disk, clock, space: what goes on, and what does not |
-//! | `recovery` | the next start |
-//! | `invariants` | what always holds |
-//! | `transactions` | how a producer's transaction ends in a partition |
-//! | `transfer` | several buffers in one go |
+//! | `hand_over` | moving a partition to another core |
+//! | `append`, `large` | adding validated batches to the open frame |
+//! | `producers` | limits on producer state |
+//! | `storage_refusals` | the error for batches that follow a storage error |
+//! | `ticket`, `changes` | waiting for durability, and notifying delayed requests |
+//! | `journal` | group commit and journal files |
+//! | `segments` | writing and deleting segment files |
+//! | `checkpoint` | checkpoints, which free journal files |
+//! | `reads` | the read path |
+//! | `cleaner` | log compaction |
+//! | `damage` | detecting and repairing corruption |
+//! | `health` | disk failures, free space and clock checks |
+//! | `recovery` | recovery at startup |
+//! | `invariants` | invariant checks |
+//! | `transactions` | transaction verification and markers |
+//! | `transfer` | multi-buffer writes |
 
 mod append;
 mod changes;

@@ -1,4 +1,4 @@
-//! Opens a shard, and moves its clock on.
+//! Opens a recovered shard and advances its clock.
 
 use std::rc::Rc;
 
@@ -14,14 +14,14 @@ use crate::shard::health::shard_clock::ShardClock;
 use crate::shard::health::state::HealthState;
 
 impl<D: Disk> Shard<D> {
-    /// Makes what recovery left ready to serve, under these settings. The first journal file is prepared before this
-    /// returns; more are prepared when half of what is there is used.
+    /// Applies `settings` to a recovered shard and makes it ready to serve. The first journal file is preallocated
+    /// before this returns; more are added when the journal is half full.
     ///
     /// # Errors
-    /// The disk's, when the journal cannot be prepared.
+    /// Returns the disk error if the journal cannot be prepared.
     ///
     /// # Panics
-    /// If somebody else has a handle to the shard already.
+    /// Panics if another handle to the shard exists.
     pub async fn open(mut self, settings: ShardSettings, now: Now) -> DiskResult<Shard<D>> {
         self.begin(settings, now);
         self.recall_time(now).await;
@@ -29,9 +29,9 @@ impl<D: Disk> Shard<D> {
         Ok(self)
     }
 
-    /// Leaves nothing of recovery but the partitions: what is counted, and which files are open, begins anew.
+    /// Applies the settings and resets the counters and open files left by recovery. Partition data is kept.
     fn begin(&mut self, settings: ShardSettings, now: Now) {
-        let inner = Rc::get_mut(&mut self.inner).expect("nobody uses a shard before it is open");
+        let inner = Rc::get_mut(&mut self.inner).expect("a shard has only one handle before it is opened");
         inner.now.set(now);
         inner.clock = ShardClock::new(now);
         inner.scrub = ScrubState::new(ScrubLimits {
@@ -55,7 +55,7 @@ impl<D: Disk> Shard<D> {
         let inner = &self.inner;
         let dir = FileName::core_dir(inner.core);
         inner.disk.make_dir(&dir).await?;
-        // A process that was killed may have left names that only a sync makes durable.
+        // A killed process may have left directory entries that are not durable yet.
         inner.disk.sync_dir(&dir).await?;
         for entry in inner.disk.list(&dir).await? {
             let mut state = inner.state.borrow_mut();
@@ -66,7 +66,7 @@ impl<D: Disk> Shard<D> {
             if state.segments.find_deleted(&entry.name, entry.len) {
                 continue;
             }
-            // A number of a file that is kept aside is not given again: the next one would take its name.
+            // Never reuse the number of a quarantined journal file: a later quarantine would overwrite that file.
             let base = entry.name.base();
             let name = base.strip_prefix("damaged-").unwrap_or(base);
             let Some(number) = crate::journal::file_number(name) else { continue };
@@ -84,12 +84,12 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// `producer.id.expiration.ms` from now on.
+    /// Updates `producer.id.expiration.ms`.
     pub fn set_producer_expiration(&self, ms: u64) {
         self.inner.producer_expiration_ms.set(ms);
     }
 
-    /// `log.retention.check.interval.ms` from now on.
+    /// Updates `log.retention.check.interval.ms`.
     pub fn set_retention_check_interval(&self, ms: u64) {
         self.inner.retention_check_interval_ms.set(ms);
     }
@@ -98,12 +98,13 @@ impl<D: Disk> Shard<D> {
         self.inner.retention_check_interval_ms.get()
     }
 
-    /// How it compacts from now on: this core's share.
+    /// Updates the compaction settings. The limits in `settings` are this core's share of the broker's.
     pub fn set_cleaner(&self, settings: CleanerSettings) {
         self.inner.cleaner.set(settings);
     }
 
-    /// The clock moves on: ages of unflushed relaxed batches are judged against it.
+    /// Advances the shard's clock and triggers periodic work, such as time-based flushes of relaxed topics and retries
+    /// of failed segment writes.
     pub fn tick(&self, now: Now) {
         self.inner.now.set(now);
         self.watch_clock(now);

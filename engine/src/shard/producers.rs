@@ -1,26 +1,28 @@
-//! How many producers a core remembers: each until it has been silent for `producer.id.expiration.ms`, within what memory allows.
+//! Bounds the memory used for producer state.
 //!
-//! A client that takes a new producer id for each batch would fill the memory long before that. So one partition remembers
-//! [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX) of them, and all of a core's together [`PRODUCERS_PER_CORE_MAX`]: beyond that
-//! the partition that has most forgets those that have been silent longest.
+//! A producer's state normally expires after `producer.id.expiration.ms` of inactivity, but a client that uses a new
+//! producer ID for each batch would exhaust memory long before that. A partition therefore tracks at most
+//! [`PRODUCERS_MAX`](crate::log::producers::PRODUCERS_MAX) producers, and a core at most [`PRODUCERS_PER_CORE_MAX`].
+//! Above that, the partition with the most producers evicts those that have been idle longest.
 //!
-//! Who has a transaction open is not forgotten, so of these there may be half as many, and whoever would begin one more is refused.
+//! Producers with open transactions are never evicted. Open transactions are limited to half as many, and a batch that
+//! would exceed the limit is rejected.
 
 use super::state::State;
 use crate::io::Disk;
 use crate::log::producers::OPEN_MAX;
 use crate::record::BatchHeader;
 
-/// Producers that a core remembers, of all its partitions together: each takes some 300 bytes, so these take 80 MB.
+/// The maximum number of producers tracked across a core's partitions. At about 300 bytes each, they use 80 MB.
 pub const PRODUCERS_PER_CORE_MAX: usize = 256 * 1024;
 
-/// Transactions that all partitions of a core together have open at most.
+/// The maximum number of open transactions across a core's partitions.
 const OPEN_PER_CORE_MAX: usize = PRODUCERS_PER_CORE_MAX / 2;
 
 impl<D: Disk> State<D> {
-    /// So many more producers are remembered than before, and so many more transactions are open.
-    pub(super) fn remember_producers(&mut self, more: usize, opened: usize) {
-        self.remembered.producers += more;
+    /// Counts `added` new producers and `opened` new transactions, and evicts idle producers if over the limit.
+    pub(super) fn remember_producers(&mut self, added: usize, opened: usize) {
+        self.remembered.producers += added;
         self.remembered.open += opened;
         while self.remembered.producers > PRODUCERS_PER_CORE_MAX {
             let all = self.partitions.iter().flatten();
@@ -30,15 +32,15 @@ impl<D: Disk> State<D> {
             }
             let idle = self.partitions.iter_mut().flatten();
             let largest = idle.max_by_key(|p| p.producers.len().saturating_sub(p.producers.open_len()));
-            let forgotten = largest.map_or(0, |partition| partition.producers.forget_oldest());
-            // All that are left have transactions open.
-            if forgotten == 0 {
+            let evicted = largest.map_or(0, |partition| partition.producers.forget_oldest());
+            // All remaining producers have open transactions.
+            if evicted == 0 {
                 return;
             }
         }
     }
 
-    /// Whether a batch would begin a transaction for which there is no room.
+    /// Whether a batch would open a transaction beyond the partition's or the core's limit.
     pub(super) fn is_crowded(&mut self, slot: u32, header: &BatchHeader) -> bool {
         let partition = self.partitions[slot as usize].as_deref();
         let Some(producers) = partition.map(|p| &p.producers).filter(|p| p.begins(header)) else {

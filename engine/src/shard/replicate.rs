@@ -1,17 +1,20 @@
-//! Partitions that have replicas on other brokers.
+//! The storage side of replication.
 //!
-//! A leader gives what is durable here and what is on its way to the disk, so that all brokers flush a record at the same time. Its
-//! high watermark rises as it is told how far all in-sync replicas are, as far as the log is durable here too. A follower appends
-//! what the leader has, with the leader's offsets and epochs.
+//! A leader sends batches to followers while its own journal write is still in flight, so all replicas flush
+//! concurrently. The high watermark advances to the offset that the whole ISR has reached, but never past the locally
+//! durable offset. A follower appends batches with the leader's offsets and epochs.
 //!
-//! So a follower may have what its leader loses. Nobody was shown it, and it harms nobody:
+//! A follower can therefore have records that the leader never made durable. They are above the high watermark, so this
+//! is safe in each case:
 //!
-//! | what happens to the leader | what becomes of records that only followers have |
-//! |---|---|
-//! | its frame fails | nothing: it keeps the frame until a journal file takes it, at the same offsets, for as long as it lives |
-//! | it dies, and another one leads | they stay, as after any lost acknowledgement |
-//! | it dies, and leads again | it gives their offsets anew under another leader epoch: no epoch outlives a process. So followers see by the epochs that the logs part, and cut theirs on its word. It has all that is below any high watermark, for its own end counted |
-//! | another one leads while it lives | it cuts its own log on that one's word, once its frames have landed |
+//! - The leader's journal write fails. It keeps the frame and retries in another journal file, at the same offsets, for
+//!   as long as the process runs.
+//! - The leader crashes and a follower takes over. The records stay, as after any lost acknowledgement.
+//! - The leader crashes and is elected again. It reuses the offsets under a new leader epoch, because no epoch outlives
+//!   a process, so followers detect the divergence and truncate. The leader still has all committed records, because
+//!   its own durable offset bounded the high watermark.
+//! - Another broker is elected while the old leader is running. The old leader waits for its frames in flight, then
+//!   truncates as the new leader instructs.
 
 use std::ops::Range;
 
@@ -31,28 +34,29 @@ use crate::shard::health::space::Purpose;
 use crate::shard::journal::flight::{Flight, batch_slices};
 use crate::shard::reads::fetched::{Bounds, FetchError, Fetched, Reader};
 
-/// Offsets that one copy may reach over. Compaction leaves gaps of any length, and each 2^31 of them cost a follower a batch.
+/// The maximum offset span of one replication request. Compaction leaves gaps of any length, and the follower must
+/// write a filler batch for every 2^31 missing offsets.
 const COPY_OFFSETS_MAX: i64 = 1 << 40;
 
-/// Where a replica begins and ends.
+/// The offsets that describe a replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaEnds {
-    /// The first offset kept.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Every in-sync replica has what is below, as far as this one knows.
+    /// The high watermark as known to this replica.
     pub high_watermark: Offset,
-    /// What is below is as safe here as its topic promises.
+    /// Records below this offset meet the topic's durability guarantee on this broker.
     pub durable: Offset,
-    /// Followers may have what is below: it is durable here, or on its way to the disk.
+    /// Records below this offset may be sent to followers: they are durable or their journal write is in flight.
     pub offered: Offset,
-    /// The offset of the next record.
+    /// The log end offset.
     pub log_end: Offset,
     /// The leader epoch of the last record; −1 if there is none.
     pub last_epoch: LeaderEpoch,
 }
 
 impl<D: Disk> Shard<D> {
-    /// What this broker is to a partition from now on, under which leader epoch. An older epoch than the newest known changes nothing.
+    /// Sets this broker's role and the leader epoch for a partition. A call with a stale epoch is ignored.
     pub fn set_role(&self, key: PartitionKey, role: Role, epoch: LeaderEpoch) {
         {
             let mut state = self.inner.state.borrow_mut();
@@ -61,9 +65,10 @@ impl<D: Disk> Shard<D> {
             if role != Role::Follows && (partition.role, partition.leader_epoch) != (role, epoch) {
                 partition.led_from = partition.log_end();
             }
-            let leads_anew = role == Role::Leads && (partition.role, partition.leader_epoch) != (role, epoch);
+            let becomes_leader =
+                role == Role::Leads && (partition.role, partition.leader_epoch) != (role, epoch);
             (partition.role, partition.leader_epoch) = (role, epoch);
-            if leads_anew {
+            if becomes_leader {
                 partition.show_again();
             }
             self.inner.has_replicas.set(self.inner.has_replicas.get() || role != Role::Alone);
@@ -77,13 +82,13 @@ impl<D: Disk> Shard<D> {
         self.inner.committed.notify();
     }
 
-    /// Bytes of the core's pool.
+    /// The size of this core's buffer pool in bytes.
     #[must_use]
     pub fn pool_size(&self) -> usize {
         self.inner.disk.pool_size()
     }
 
-    /// A replica that was not in sync was elected under this epoch: what an earlier life has shown of the partition does not count.
+    /// Discards the high watermark stored before a restart if the unclean election in epoch `unclean` invalidated it.
     pub fn forget_shown(&self, key: PartitionKey, unclean: LeaderEpoch) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(slot) = state.slot(key)
@@ -93,7 +98,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A start of a partition with replicas: nobody knows yet how far the others are, so readers see nothing until it is led.
+    /// Resets the high watermark of a replicated partition at startup. The other replicas' positions are unknown, so
+    /// consumers see no records until the partition has a leader.
     pub fn hide(&self, key: PartitionKey) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(slot) = state.slot(key)
@@ -103,7 +109,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Every in-sync replica has what is below `to`.
+    /// Advances the high watermark to `to`, an offset that every replica in the ISR has reached.
     pub fn raise_high_watermark(&self, key: PartitionKey, to: Offset) {
         {
             let mut state = self.inner.state.borrow_mut();
@@ -116,7 +122,7 @@ impl<D: Disk> Shard<D> {
         self.inner.committed.notify();
     }
 
-    /// Where the replica here begins and ends; `None` if there is none.
+    /// The offsets of the local replica, or `None` if the shard does not host the partition.
     #[must_use]
     pub fn replica_ends(&self, key: PartitionKey) -> Option<ReplicaEnds> {
         let state = self.inner.state.borrow();
@@ -132,7 +138,8 @@ impl<D: Disk> Shard<D> {
         })
     }
 
-    /// Whether a partition takes nothing because its journal was damaged, until its leader has said where its log ends.
+    /// Whether a partition is quarantined after journal corruption. It rejects appends until the leader has told it
+    /// where to truncate.
     #[must_use]
     pub fn is_fenced(&self, key: PartitionKey) -> bool {
         self.inner.state.borrow().by_key(key).is_some_and(|partition| partition.fenced)
@@ -144,14 +151,14 @@ impl<D: Disk> Shard<D> {
         state.partitions.iter().flatten().filter(|p| p.is_quarantined_follower()).map(|p| p.key).collect()
     }
 
-    /// Whether a file of a partition cannot be written: it takes no appends until it was.
+    /// Whether a write to one of the partition's files failed. The partition rejects appends until a retry succeeds.
     #[must_use]
     pub fn has_failed_file(&self, key: PartitionKey) -> bool {
         self.inner.state.borrow().by_key(key).is_some_and(|partition| partition.offline)
     }
 
-    /// The partitions that this broker leads, and that take no appends while the core does: a file of theirs cannot be written, or
-    /// their journal was damaged.
+    /// The partitions led by this broker that reject appends even while the shard is online, because a file write
+    /// failed or they are quarantined.
     #[must_use]
     pub fn unwritable(&self) -> Vec<PartitionKey> {
         let state = self.inner.state.borrow();
@@ -159,13 +166,14 @@ impl<D: Disk> Shard<D> {
         led.filter(|partition| partition.offline || partition.fenced).map(|partition| partition.key).collect()
     }
 
-    /// The newest leader epoch that is known of a partition.
+    /// The latest known leader epoch of a partition.
     #[must_use]
     pub fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
         self.inner.state.borrow().by_key(key).map(|partition| partition.leader_epoch)
     }
 
-    /// Whether this broker follows another one in a partition, or may not lead it yet, or has heard of a later leader than under `epoch`.
+    /// Whether this broker must not act as the partition's leader in `epoch`: it is a follower, is not allowed to lead
+    /// yet, or knows of a later epoch.
     #[must_use]
     pub fn follows(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         let state = self.inner.state.borrow();
@@ -180,8 +188,9 @@ impl<D: Disk> Shard<D> {
         epoch_before(partition.and_then(|p| p.epochs.epoch_of(offset.plus(-1))), true)
     }
 
-    /// Up to where a log that ends at `end`, with a record of `last` before it, may be the same as this one (KIP-101, KIP-279). What
-    /// is not durable here counts too: as long as this broker lives it stays where it is, unless a later leader has it cut.
+    /// On the leader, the highest offset up to which a follower's log can match this one, given the follower's log
+    /// `end` and `last` epoch (KIP-101, KIP-279). Records that are not yet durable here count too: while this process
+    /// runs, only truncation by a later leader can remove them.
     #[must_use]
     pub fn common_end(&self, key: PartitionKey, last: LeaderEpoch, end: Offset) -> Option<Offset> {
         let state = self.inner.state.borrow();
@@ -190,12 +199,13 @@ impl<D: Disk> Shard<D> {
         if planted(Bug::TrustFollowersEnd) {
             return Some(end.min(log_end));
         }
-        let ours = partition.epochs.end_offset_for(last, log_end).map_or(log_end, |known| known.end);
-        Some(if last.0 < 0 { end } else { end.min(ours) }.min(log_end))
+        let epoch_end = partition.epochs.end_offset_for(last, log_end).map_or(log_end, |known| known.end);
+        Some(if last.0 < 0 { end } else { end.min(epoch_end) }.min(log_end))
     }
 
-    /// Where this log ends, or an earlier epoch than `before` would begin to differ: a leader that has a record of `before` right before
-    /// `to` says that it may be the same below `to`. The other half of KIP-279: this log may have epochs that its leader never saw.
+    /// On a follower, the offset to truncate to when the leader reports that the logs can match below `to` and that its
+    /// preceding record has epoch `before`. The result is lower than `to` if that epoch ends earlier here, because this
+    /// log may contain epochs that the leader never saw (KIP-279).
     #[must_use]
     pub fn agreed_end(&self, key: PartitionKey, before: LeaderEpoch, to: Offset) -> Offset {
         let state = self.inner.state.borrow();
@@ -204,10 +214,11 @@ impl<D: Disk> Shard<D> {
         ended.map_or(to, |ended| to.min(ended.end)).max(partition.ends.log_start())
     }
 
-    /// What a follower reads: as [`Shard::read`], up to what is durable here. One batch at least, if there is one.
+    /// Like [`Shard::read`], but reads up to the locally durable offset instead of the high watermark. Returns at least
+    /// one batch if any is available.
     ///
     /// # Errors
-    /// As there.
+    /// See [`FetchError`].
     pub async fn read_copy(
         &self,
         key: PartitionKey,
@@ -217,10 +228,10 @@ impl<D: Disk> Shard<D> {
         self.read_copy_of(key, from..Offset(i64::MAX), max_bytes).await
     }
 
-    /// As [`Shard::read_copy`], and nothing behind these offsets.
+    /// Like [`Shard::read_for_replica`], but stops at the end of `offsets`.
     ///
     /// # Errors
-    /// As there.
+    /// See [`FetchError`].
     pub async fn read_copy_of(
         &self,
         key: PartitionKey,
@@ -230,10 +241,10 @@ impl<D: Disk> Shard<D> {
         self.read_as(Reader::Replica(offsets.end), key, offsets.start, (max_bytes, true)).await
     }
 
-    /// What a follower is given: as [`Shard::read_copy`], and behind what is durable here what is on its way to the disk.
+    /// Like [`Shard::read_for_replica`], but also serves batches whose journal write is still in flight.
     ///
     /// # Errors
-    /// As there.
+    /// See [`FetchError`].
     pub async fn read_early(
         &self,
         key: PartitionKey,
@@ -260,12 +271,12 @@ impl<D: Disk> Shard<D> {
         }
         match self.read_in_memory(Reader::Replica(Offset(i64::MAX)), key, from, (max_bytes, true))? {
             Ok(fetched) => Ok(fetched),
-            // On the heap: else its 5 KiB are copied for each follower and message, though few ever wait for the disk.
+            // Box the rare disk read. Otherwise its 5 KiB future is copied for every follower and message.
             Err(_) => Box::pin(self.read_copy(key, from, max_bytes)).await,
         }
     }
 
-    /// A frame leaves for the disk: followers may have what it holds.
+    /// Makes the batches of a sealed frame available to followers while the frame is being written.
     pub(crate) fn share(&self, flight: &Flight<D>) {
         if !self.inner.has_replicas.get() {
             return;
@@ -290,13 +301,13 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Notified when followers may have more, before that is durable here.
+    /// Notified when new batches can be sent to followers, before they are durable locally.
     #[must_use]
     pub fn offered_signal(&self) -> &Signal {
         &self.inner.offered
     }
 
-    /// The partitions of which they may, since the last call. One may come more than once.
+    /// Returns the partitions that have had new batches for followers since the last call, possibly with duplicates.
     #[must_use]
     pub fn take_offered(&self) -> SmallVec<[PartitionKey; 4]> {
         let mut state = self.inner.state.borrow_mut();
@@ -306,12 +317,13 @@ impl<D: Disk> Shard<D> {
         keys
     }
 
-    /// Appends a batch of the leader under `epoch`, waiting for room as long as no later one is known. It comes in a copy that begins at
-    /// `from`. Where compaction took what was before it there, batches without records stand for that here.
+    /// Appends a batch from the leader of `epoch`, waiting under backpressure until a later epoch is known. `from` is
+    /// the first offset of the replication request. An offset gap left by compaction on the leader is filled with empty
+    /// batches.
     ///
     /// # Errors
-    /// See [`AppendError`]. What was appended before it stays. [`AppendError::NotNext`] also for a batch that lies 2^40 offsets or more
-    /// behind `from`, or ends before it begins.
+    /// See [`AppendError`]. Batches appended earlier are kept. [`AppendError::NonContiguous`] is also returned for a
+    /// batch that starts 2^40 or more offsets after `from`, or has a negative last offset delta.
     pub async fn copy_batch(
         &self,
         now: impl Fn() -> Now,
@@ -334,30 +346,35 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// As [`Shard::cut`] at `to`, or at the last place before it where a batch begins.
+    /// Like [`Shard::truncate`], but rounds `to` down to a batch boundary.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Shard::truncate`].
     pub async fn cut_near(&self, key: PartitionKey, to: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
         match self.cut(key, to, epoch).await {
             Err(CutError::NoBoundary(_)) => {}
-            cut => return cut,
+            result => return result,
         }
-        let over = self.read_copy(key, to, 0).await.map_err(|_| CutError::NoBoundary(to))?;
-        let header: Vec<u8> =
-            over.slices.iter().flat_map(|s| s.iter().copied()).take(crate::record::HEADER_BYTES).collect();
+        let spanning = self.read_copy(key, to, 0).await.map_err(|_| CutError::NoBoundary(to))?;
+        let header: Vec<u8> = spanning
+            .slices
+            .iter()
+            .flat_map(|s| s.iter().copied())
+            .take(crate::record::HEADER_BYTES)
+            .collect();
         let first = BatchHeader::peek(&header).map(BatchHeader::base_offset);
         self.cut(key, first.filter(|first| *first < to).ok_or(CutError::NoBoundary(to))?, epoch).await
     }
 
-    /// What must be durable so that all is that was appended until now.
+    /// The ticket that covers everything appended so far.
     #[must_use]
     pub fn last_ticket(&self) -> Ticket {
         let state = self.inner.state.borrow();
         Ticket(if state.frame.is_empty() { state.sequence - 1 } else { state.sequence })
     }
 
-    /// Whether readers see all that an earlier leader may have shown them.
+    /// Whether the high watermark has reached the start of this leader's epoch, so that consumers see every record that
+    /// a previous leader may have exposed.
     #[must_use]
     pub fn is_shown(&self, key: PartitionKey) -> bool {
         let state = self.inner.state.borrow();
@@ -372,8 +389,8 @@ impl<D: Disk> Shard<D> {
         self.until_committed(key, epoch, end).await
     }
 
-    /// The epoch under which this broker leads a partition, −1 if it does not, and the high watermark. `None` if the partition
-    /// moved to another core, which commits its whole log first.
+    /// The epoch under which this broker leads a partition, −1 if it does not, and the high watermark. `None` if the
+    /// partition moved to another core, which commits its whole log first.
     #[must_use]
     pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
         let state = self.inner.state.borrow();
@@ -384,8 +401,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits until the records below `end`, appended under `epoch`, are committed. Returns false once that leadership has ended:
-    /// the records may have been truncated, and the high watermark may cover others at the same offsets.
+    /// Waits until the records below `end`, appended under `epoch`, are committed. Returns false once that leadership
+    /// has ended: the records may have been truncated, and the high watermark may cover others at the same offsets.
     #[must_use]
     pub async fn until_committed(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) -> bool {
         loop {
@@ -403,18 +420,19 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// The header of a batch in a copy that begins at `from`.
+/// Parses and range-checks the header of a batch in a replication request that starts at `from`.
 pub(super) fn header_of_copy(batch: &[u8], from: Offset) -> Result<&BatchHeader, AppendError> {
-    let may_be = |header: &&BatchHeader| {
+    let is_valid = |header: &&BatchHeader| {
         header.last_offset_delta() >= 0 && header.base_offset() < from.plus(COPY_OFFSETS_MAX)
     };
-    BatchHeader::peek(batch).filter(may_be).ok_or(AppendError::NotNext)
+    BatchHeader::peek(batch).filter(is_valid).ok_or(AppendError::NotNext)
 }
 
-/// The next batch without records that a log needs before this one, where it ends at `end` with a record of the epoch `last`.
+/// Builds the next empty filler batch if there is a gap between the log `end` and the batch with `header`. `last` is
+/// the leader epoch of the log's last record.
 pub(super) fn gap_before(header: &BatchHeader, end: Offset, last: Option<LeaderEpoch>) -> Option<Vec<u8>> {
     let gap_end = header.base_offset().min(end.plus(i64::from(i32::MAX)));
-    // The epoch of the batch behind it may begin there.
+    // Prefer the previous epoch, because the next batch's epoch may start only after the gap.
     let epoch = last.filter(|last| last.0 >= 0).unwrap_or(header.leader_epoch());
     (end < gap_end).then(|| gap_batch(end, gap_end, epoch))
 }

@@ -1,14 +1,14 @@
-//! A partition stands still: all that was taken of it is durable and in its segments, and nobody changes it.
+//! Quiesces a partition: flushes all its records to segment files and blocks further changes.
 //!
-//! | who | meanwhile |
+//! | operation | while the partition is quiesced |
 //! |---|---|
-//! | appends, DeleteRecords | wait, as for memory; appends are sent away when it takes long |
-//! | readers | are served |
-//! | retention, repair | wait for their next round |
-//! | compaction | gives way, and comes again |
-//! | checkpoints | hold it as it is |
+//! | appends, DeleteRecords | wait, as under backpressure; appends fail if the wait is long |
+//! | reads | continue |
+//! | retention, repair | skip the partition until their next pass |
+//! | compaction | stops and retries later |
+//! | checkpoints | include the partition as it is |
 //!
-//! What is known of it then may be written to a journal as a whole, which voids what was written before.
+//! The full state of a quiesced partition can be written as one journal entry, which supersedes its earlier entries.
 
 use super::state::{Shard, State};
 use super::ticket::Ticket;
@@ -22,17 +22,17 @@ use crate::shard::append::FRAME_BYTES_TARGET;
 use crate::shard::checkpoint::format::encode_state;
 use crate::shard::cleaner::swap::swap_file;
 
-/// Why a partition does not come to rest. It goes on as before.
+/// Why a partition could not be quiesced or its state could not be journaled. The partition is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unrest {
-    /// The shard does not host it, or not any more.
+    /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     Unknown,
-    /// Its journal or its segments cannot be written now, its journal was damaged, or the shard stops.
+    /// The journal or the segments cannot be written, the partition is quarantined, or the shard is shutting down.
     #[error("the partition is offline")]
     Offline,
-    /// Something else has become of it meanwhile.
-    #[error("the partition has another leader by now")]
+    /// The partition's leader epoch changed, or the partition was removed, during the operation.
+    #[error("the partition's leader changed during the operation")]
     Overtaken,
     /// The disk failed.
     #[error(transparent)]
@@ -40,7 +40,7 @@ pub enum Unrest {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Brings a partition to rest, and gives its slot. Whoever asked ends that with [`Shard::end_rest`].
+    /// Quiesces a partition and returns its slot. The caller must later call [`Shard::end_quiesce`].
     pub(crate) async fn rest(&self, key: PartitionKey) -> Result<u32, Unrest> {
         let slot = self.claim(key).await?;
         if let Err(error) = self.until_written(slot).await {
@@ -48,21 +48,21 @@ impl<D: Disk> Shard<D> {
             self.stop_tending(slot);
             return Err(error);
         }
-        let vouched = self.vouch_for(slot, key).await;
-        if vouched.is_err() {
+        let flushed = self.vouch_for(slot, key).await;
+        if flushed.is_err() {
             self.end_rest(slot);
         }
-        vouched.map(|()| slot)
+        flushed.map(|()| slot)
     }
 
-    /// Others may change it again.
+    /// Resumes appends and releases the locks taken by [`Shard::quiesce`].
     pub(crate) fn end_rest(&self, slot: u32) {
         self.take_appends(slot);
         self.let_go(slot);
         self.stop_tending(slot);
     }
 
-    /// It takes appends again, and stays with whoever holds it.
+    /// Resumes appends to a quiesced partition without releasing its locks.
     pub(crate) fn take_appends(&self, slot: u32) {
         if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
             partition.rest = Rest::None;
@@ -70,7 +70,7 @@ impl<D: Disk> Shard<D> {
         self.inner.room.notify();
     }
 
-    /// Waits until nobody is at work on its closed segments, and keeps everybody from them.
+    /// Waits for the lock on the partition's closed segments, then blocks appends.
     async fn claim(&self, key: PartitionKey) -> Result<u32, Unrest> {
         loop {
             let ticked = self.inner.ticked.wait();
@@ -78,30 +78,30 @@ impl<D: Disk> Shard<D> {
             if self.is_stopping() || self.inner.settings.read_only {
                 return Err(Unrest::Offline);
             }
-            let is_free = self.tend(key).is_some();
+            let is_locked = self.tend(key).is_some();
             {
                 let mut state = self.inner.state.borrow_mut();
                 let partition = state.partition(slot).ok_or(Unrest::Unknown)?;
-                if is_free {
+                if is_locked {
                     partition.rest = Rest::Begun { since: self.inner.now.get().mono, stays: false };
                 } else if partition.rest == Rest::None {
                     partition.rest = Rest::Wanted;
                 }
             }
-            if is_free {
+            if is_locked {
                 return Ok(slot);
             }
             ticked.await;
         }
     }
 
-    /// What is known of it is true of its files from now on, whatever happens.
+    /// Flushes the partition's files so that they match its in-memory state even after a crash.
     async fn vouch_for(&self, slot: u32, key: PartitionKey) -> Result<(), Unrest> {
         self.flush_written().await?;
         if self.inner.state.borrow_mut().partition(slot).is_none_or(|p| p.suspect) {
             return Err(Unrest::Offline);
         }
-        // Compaction of it has ended, and could not say so: a start would go on with that.
+        // A finished compaction may have failed to clear its swap record, and recovery would then redo the swap.
         let swap = self.inner.disk.read_small(&swap_file(self.inner.core), SWAP_BYTES_MAX).await?;
         if swap.and_then(|bytes| Swap::decode(&bytes).ok()).is_some_and(|swap| swap.key == key) {
             self.forget_swap().await?;
@@ -109,7 +109,7 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Waits until all of it is in its segments, and keeps the lanes from it.
+    /// Waits until all the partition's batches are in segment files, then takes its write lock.
     async fn until_written(&self, slot: u32) -> Result<(), Unrest> {
         self.until_durable(self.last_ticket()).await.map_err(|_| Unrest::Offline)?;
         loop {
@@ -131,17 +131,22 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Puts what is known of a partition into the open frame, waiting for room, and does `then` in the same step: from
-    /// then on that is what counts in memory. The state has a generation of its own.
+    /// Adds a partition's full state to the open frame, waiting under backpressure as long as `is_current` holds.
+    /// `apply` updates the in-memory state atomically with that. `state` must have a new generation.
     pub(crate) async fn push_state(
         &self,
         slot: u32,
         state: &PartitionState,
-        is_due: impl Fn(&Partition<D>) -> bool,
-        then: impl FnOnce(&mut State<D>),
+        is_current: impl Fn(&Partition<D>) -> bool,
+        apply: impl FnOnce(&mut State<D>),
     ) -> Result<Ticket, Unrest> {
         let payload = encode_state(state);
-        assert!(payload.len() < FRAME_BYTES_MAX / 2, "{}: its state has {} bytes", state.key, payload.len());
+        assert!(
+            payload.len() < FRAME_BYTES_MAX / 2,
+            "the state of {} is too large for a frame: {} bytes",
+            state.key,
+            payload.len()
+        );
         loop {
             if self.inner.is_offline() || self.inner.draining.get() {
                 return Err(Unrest::Offline);
@@ -149,13 +154,13 @@ impl<D: Disk> Shard<D> {
             let pushed = {
                 let mut guard = self.inner.state.borrow_mut();
                 let now = self.inner.now.get().wall;
-                if !guard.partition(slot).is_some_and(|partition| is_due(partition)) {
+                if !guard.partition(slot).is_some_and(|partition| is_current(partition)) {
                     return Err(Unrest::Overtaken);
                 }
                 guard.push_state(slot, state, &payload, now, &self.inner.disk)
             };
             if let Some(ticket) = pushed {
-                then(&mut self.inner.state.borrow_mut());
+                apply(&mut self.inner.state.borrow_mut());
                 self.inner.work.notify();
                 return Ok(ticket);
             }
@@ -163,7 +168,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits until such a state is durable, however long the core is offline meanwhile. False if the shard closes before.
+    /// Waits until a state entry is durable, even while the shard is offline. Returns false if the shard closes first.
     pub(crate) async fn until_stated(&self, ticket: Ticket) -> bool {
         while self.until_durable(ticket).await.is_err() {
             let ticked = self.inner.ticked.wait();
@@ -177,7 +182,7 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// `None` if the open frame has no room for it.
+    /// Adds an encoded state entry to the open frame. Returns `None` if it does not fit.
     fn push_state(
         &mut self,
         slot: u32,
@@ -200,7 +205,7 @@ impl<D: Disk> State<D> {
             position: u64::from(end.position),
             appended_at: now,
         };
-        // It is rare, and others wait for it: it needs no room in the pool.
+        // State entries are rare and block other work, so allocate outside the pool rather than wait.
         let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
         self.frame.push_state(slot, &place, payload, take).ok()?;
         self.journal.note_state(self.sequence);

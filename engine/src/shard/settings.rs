@@ -1,4 +1,4 @@
-//! What a shard is opened with: its bounds, and what its checkpoints say.
+//! The inputs for building a shard: its settings and its checkpointed state.
 
 use crate::base::CoreId;
 use crate::io::IO_BYTES_MAX;
@@ -6,57 +6,55 @@ use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::health::space::SpaceLimits;
 
-/// What bounds one core's journal and memory.
+/// Limits and tuning parameters for one core's storage.
 #[derive(Clone, Debug)]
 pub struct ShardSettings {
-    /// Bytes of a journal file once the load asks for it.
+    /// The size of each journal file that is added as load grows.
     pub journal_bytes: u64,
-    /// Bytes of the first journal file, prepared before the shard serves.
+    /// The size of the first journal file, which is preallocated before the shard serves requests.
     pub journal_bytes_first: u64,
-    /// Journal files at most.
+    /// The maximum number of journal files.
     pub journal_files: usize,
-    /// Bytes that may lie in the system's memory and not on the disk, without the system starting to write them.
+    /// How many dirty bytes the page cache can hold before the kernel starts writeback.
     pub dirty_bytes_max: u64,
-    /// Whether what is read from a slow disk a second time stays in the system's memory (`memory.page_cache_reads`).
+    /// Whether data read repeatedly from a slow disk is kept in the page cache (`memory.page_cache_reads`).
     pub caches_reads: bool,
-    /// While a frame is in flight the open one waits until it holds this many bytes (twice as many when
-    /// writes are spread over many partitions), or is alone.
+    /// While a frame is in flight, the open frame is sealed only once it holds this many bytes. The threshold doubles
+    /// when writes are spread over many partitions.
     pub frame_bytes_early: usize,
-    /// A batch of a durable topic with whole blocks of this many bytes goes straight to its segment.
+    /// A durable topic's batch is written directly to its segment if its whole blocks total at least this many bytes.
     pub extent_bytes_min: usize,
-    /// The same where its segment's blocks held bytes before, and no flush of its own is needed.
+    /// Replaces `extent_bytes_min` in a reused segment file, where an extent needs no separate flush.
     pub extent_bytes_min_used: usize,
-    /// Files of deleted segments with fewer bytes are not kept for new ones.
+    /// Deleted segment files smaller than this are not kept for reuse.
     pub reuse_bytes_min: u64,
-    /// Closed segments with fewer bytes reach a follower through its journal.
+    /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
     pub adopted_bytes_min: u32,
-    /// How long an idle producer id is remembered, ms (`producer.id.expiration.ms`), until
-    /// [`Shard::set_producer_expiration`] says otherwise.
+    /// The initial `producer.id.expiration.ms`. See [`Shard::set_producer_expiration`].
     pub producer_expiration_ms: u64,
-    /// How often retention looks for what is old, ms (`log.retention.check.interval.ms`), until
-    /// [`Shard::set_retention_check_interval`] says otherwise.
+    /// The initial `log.retention.check.interval.ms`. See [`Shard::set_retention_check_interval`].
     pub retention_check_interval_ms: u64,
-    /// Nothing is appended, deleted or retained: what is there is read.
+    /// Serve reads only: appends, deletions and retention are disabled.
     pub read_only: bool,
-    /// Bytes a second that the scrub of segments reads at most, until [`Shard::set_scrub`] says otherwise; 0 is
-    /// no scrub.
+    /// The initial read rate limit of the segment scrubber; 0 disables scrubbing. See [`Shard::set_scrub`].
     pub scrub_bytes_per_second: u64,
-    /// Passes of the scrub begin at least this far apart, ms.
+    /// The minimum time between the starts of two scrub passes.
     pub scrub_interval_ms: u64,
-    /// How full the disk may get, until [`Shard::set_space_limits`] says otherwise.
+    /// The initial free-space limits. See [`Shard::set_space_limits`].
     pub space: SpaceLimits,
-    /// Whether something outside keeps the wall clock right: it is believed after a downtime then.
+    /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
     pub clock_synchronised: bool,
 }
 
-/// Below this a second write and a second flush cost more than writing the bytes twice: batches of
-/// 160 KiB gain, of 64 KiB do not (`engine/docs/architecture.md`).
+/// Below this size, an extent's extra write and flush cost more than writing the bytes twice. In measurements, 160 KiB
+/// batches benefit and 64 KiB batches do not.
 const EXTENT_BYTES_MIN: usize = IO_BYTES_MAX / 2;
 
-/// Below this the second write costs more than writing the bytes twice.
+/// Below this size, an extent's extra write alone costs more than writing the bytes twice.
 const EXTENT_BYTES_MIN_USED: usize = 40 * 1024;
 
-/// To adopt a segment takes eight flushes, in which a disk writes about as much.
+/// The default minimum size for copying a closed segment directly to a follower's files. Adopting the copy takes eight
+/// flushes, and a disk writes about this many bytes in that time.
 pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
 
 impl Default for ShardSettings {
@@ -83,16 +81,14 @@ impl Default for ShardSettings {
     }
 }
 
-/// What the checkpoints say of one core.
+/// The state of one core as loaded from the checkpoints.
 pub(crate) struct CoreState {
-    /// The core.
     pub(crate) core: CoreId,
-    /// The number of the next journal frame: voids every older one.
+    /// The sequence number of the next journal frame. Frames with lower numbers are obsolete.
     pub(crate) next_sequence: u64,
-    /// The highest incarnation a journal file of the core has had.
+    /// The highest incarnation used by any of the core's journal files.
     pub(crate) incarnation: u64,
     /// The generation of the newest checkpoint.
     pub(crate) checkpoint_generation: u64,
-    /// Its partitions.
     pub(crate) partitions: Vec<(HostedPartition, PartitionState)>,
 }

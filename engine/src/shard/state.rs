@@ -1,4 +1,4 @@
-//! The state of a shard, and its signals.
+//! A shard's in-memory state and the signals that wake its tasks.
 
 use crate::shard::checkpoint::state::CheckpointState;
 use crate::shard::health::offline_state::OfflineState;
@@ -29,7 +29,8 @@ use crate::shard::health::shard_clock::ShardClock;
 
 /// One core's partitions, journal and reads. Cloning gives another handle to the same shard.
 ///
-/// Order: [`recover`](super::recover), [`Shard::open`], then [`Shard::start_jobs`] once, and `close` at the end.
+/// Call [`recover`](super::recover), [`Shard::open`] and [`Shard::start_tasks`] once each, in that order, and
+/// [`Shard::close`] at shutdown.
 pub struct Shard<D: Disk> {
     pub(super) inner: Rc<Inner<D>>,
 }
@@ -45,55 +46,55 @@ pub(crate) struct Inner<D: Disk> {
     pub(super) core: CoreId,
     pub(super) settings: ShardSettings,
     pub(super) state: RefCell<State<D>>,
-    /// Highest frame whose entries are acknowledged.
+    /// The sequence number of the last acknowledged frame.
     pub(super) durable: Cell<u64>,
-    /// The active journal file failed: its frames in flight go to another.
+    /// The active journal file failed, so the frames in flight must be rewritten to another file.
     pub(super) broken: Cell<bool>,
     pub(super) offline: OfflineState,
-    /// No appends are taken any more.
+    /// Shutdown has begun and appends are rejected.
     pub(super) draining: Cell<bool>,
-    /// The jobs end.
+    /// Background tasks must exit.
     pub(super) closing: Cell<bool>,
-    /// A lane of the commit seals the open frame or changes the journal file.
+    /// A commit worker holds the exclusive right to seal the open frame or switch journal files.
     pub(super) placing: Cell<bool>,
     /// A checkpoint is being taken.
     pub(super) checkpointing: Cell<bool>,
-    /// What was written to segments is being flushed.
+    /// A flush of segment files is in progress.
     pub(super) flushing: Cell<bool>,
-    /// Readers that have segment files open.
+    /// The number of readers that have segment files open.
     pub(super) readers: Cell<usize>,
-    /// A reader ended.
+    /// Notified when a segment reader finishes.
     pub(super) read: Signal,
     pub(super) now: Cell<Now>,
     pub(super) clock: ShardClock,
     pub(super) producer_expiration_ms: Cell<u64>,
     pub(super) retention_check_interval_ms: Cell<u64>,
-    /// A group commit ended, or the shard failed.
+    /// Notified when a group commit completes or the shard goes offline.
     pub(super) committed: Signal,
-    /// Followers may have more.
+    /// Notified when new batches are available to send to followers.
     pub(super) offered: Signal,
-    /// The open frame got its first entry or is large enough, no frame is in flight any more, or the
-    /// shard closes.
+    /// Wakes the commit workers: the open frame got its first entry or is large enough to seal, a frame was
+    /// acknowledged, or the shard is closing.
     pub(super) work: Signal,
-    /// No lane seals any more.
+    /// Notified when a commit worker clears `placing`.
     pub(super) placed: Signal,
-    /// The writer may have something to do.
+    /// Wakes the segment writer, the checkpointer and the task that preallocates journal files.
     pub(super) written: Signal,
-    /// Memory came back, or the open frame was sealed.
+    /// Notified when buffer memory is freed or the open frame is sealed, so that blocked appends can retry.
     pub(super) room: Signal,
-    /// The ring of journal files changed, or a lane let a partition go.
+    /// Notified when the ring of journal files changes, a partition is unlocked, or a flush or checkpoint ends.
     pub(super) files: Signal,
-    /// A reader wants pages read ahead.
+    /// Notified when a reader requests read-ahead.
     pub(super) ahead: Signal,
-    /// A page came from the disk.
+    /// Notified when a page has been read from disk.
     pub(super) loaded: Signal,
-    /// The clock moved on, or the shard closes.
+    /// Notified on every clock tick and when the shard closes.
     pub(super) ticked: Signal,
-    /// A file was deleted, or the shard closes.
+    /// Notified when a file is queued for deletion and when the shard closes.
     pub(super) deleted: Signal,
     pub(super) scrub: ScrubState,
     pub(super) cleaner: Cell<CleanerSettings>,
-    /// Compaction is at work on a partition.
+    /// A partition is being compacted.
     pub(super) cleaning: Cell<bool>,
     pub(super) loads: RefCell<Loads>,
     /// Some partition has, or had, a replica on another broker.
@@ -101,22 +102,23 @@ pub(crate) struct Inner<D: Disk> {
 }
 
 pub(crate) struct State<D: Disk> {
-    /// Slots are never used twice, so a frame in flight cannot name another partition.
+    /// Partitions by slot. Slots are never reused, so a frame in flight cannot refer to the wrong partition.
     pub(super) partitions: Vec<Option<Box<Partition<D>>>>,
     pub(super) by_key: FxHashMap<PartitionKey, u32>,
-    /// Partitions that went to another core, with what this one's checkpoints say of them until the other's do.
+    /// Partitions that moved to another core. Their last state stays in this core's checkpoints until the new core's
+    /// checkpoints include them.
     pub(super) left: BTreeMap<PartitionKey, Option<Box<PartitionState>>>,
-    /// Segments of leaders on their way in; `None` while somebody is at work on one.
+    /// Closed segments being copied from leaders. The value is `None` while a task has claimed the segment.
     pub(super) copied: FxHashMap<PartitionKey, Option<Box<CopiedSegment<D>>>>,
     pub(super) copied_so_far: u64,
     pub(super) frame: FrameBuilder<D::Buf>,
-    /// The number that the open frame will get.
+    /// The sequence number that the open frame will get.
     pub(super) sequence: u64,
     pub(super) tails: Tails,
     pub(super) stats: ShardStats,
     pub(super) shared: SharedSettings,
     pub(super) changes: Changes,
-    /// The last batch that the pool had no room for.
+    /// The most recent batch that was too large for the buffer pool.
     pub(super) large: Option<Large>,
     pub(super) journal: JournalState<D>,
     pub(super) segments: SegmentsState<D>,
@@ -125,12 +127,12 @@ pub(crate) struct State<D: Disk> {
     pub(super) health: HealthState,
     pub(super) remembered: Remembered,
     pub(super) storage_refusals: StorageRefusals,
-    /// Some partition is, or was, damaged, fenced or offline: else nobody looks through ten thousand for one.
+    /// Some partition is or was corrupt, quarantined or offline. While false, scans for such partitions are skipped.
     pub(super) had_flaws: bool,
 }
 
-/// What a core's partitions remember of producers, at most: what was forgotten or has ended since is only counted when there seem to be too
-/// many.
+/// Upper bounds on the producers and open transactions in all of a core's partitions. Removals are not tracked; the
+/// exact numbers are recounted only when a bound reaches its limit.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Remembered {
     pub(super) producers: usize,
@@ -143,7 +145,7 @@ impl<D: Disk> Inner<D> {
         self.durable.get() + 1 == state.sequence
     }
 
-    /// Whether nothing is acknowledged for now.
+    /// Whether the shard is currently unable to acknowledge appends.
     pub(super) fn is_offline(&self) -> bool {
         self.offline.is_offline()
     }
@@ -162,16 +164,16 @@ impl<D: Disk> State<D> {
         self.partitions.get(self.slot(key)? as usize)?.as_deref()
     }
 
-    /// Partitions that are damaged, fenced or offline.
+    /// Partitions that are corrupt, quarantined or offline.
     pub(super) fn flawed(&self) -> impl Iterator<Item = &Partition<D>> {
-        let among = if self.had_flaws { &self.partitions[..] } else { &[] };
-        among.iter().flatten().map(|partition| &**partition).filter(|partition| partition.is_flawed())
+        let candidates = if self.had_flaws { &self.partitions[..] } else { &[] };
+        candidates.iter().flatten().map(|partition| &**partition).filter(|partition| partition.is_flawed())
     }
 
     pub(super) fn insert(&mut self, partition: Partition<D>) -> u32 {
         let slot = self.partitions.len() as u32;
         let before = self.by_key.insert(partition.key, slot);
-        assert!(before.is_none(), "{} is hosted once", partition.key);
+        assert!(before.is_none(), "partition {} is already hosted", partition.key);
         let (producers, open) = (partition.producers.len(), partition.producers.open_len());
         self.had_flaws |= partition.is_flawed();
         self.partitions.push(Some(Box::new(partition)));
@@ -181,7 +183,7 @@ impl<D: Disk> State<D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The shard without its journal: what recovery replays into. Its settings come with [`Shard::open`].
+    /// Builds a shard without journal files, for recovery to replay into. [`Shard::open`] applies the settings later.
     pub(super) fn assemble(disk: D, core: CoreState, now: Now) -> Shard<D> {
         let settings = ShardSettings::default();
         let mut state = State {
@@ -251,13 +253,13 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Partitions that changed.
+/// Partition changes that have not been reported yet.
 #[derive(Default)]
 pub(crate) struct Changes {
-    /// Their slots, each once.
+    /// The slots of changed partitions, without duplicates.
     pub(super) slots: Vec<u32>,
-    /// Those of which followers may have more, while that is not durable here.
+    /// The slots of partitions with new batches for followers that are not yet durable locally.
     pub(super) offered: Vec<u32>,
-    /// Those that are gone.
+    /// Partitions that were removed from the shard.
     pub(super) gone: Vec<PartitionKey>,
 }

@@ -1,7 +1,8 @@
 //! Idempotent batches that were refused with a storage error, and that their producers will retry.
 //!
-//! The batches in flight after such a batch have a sequence gap. OUT_OF_ORDER_SEQUENCE_NUMBER makes librdkafka bump its epoch and
-//! resend the unacknowledged batches of all partitions, which duplicates them. So those batches get the storage error too.
+//! The batches in flight after such a batch have a sequence gap. OUT_OF_ORDER_SEQUENCE_NUMBER makes librdkafka bump its
+//! epoch and resend the unacknowledged batches of all partitions, which duplicates them. So those batches get the
+//! storage error too.
 
 use rustc_hash::FxHashMap;
 
@@ -10,7 +11,7 @@ use crate::log::ProducerTable;
 use crate::log::producers::Verdict;
 use crate::record::BatchHeader;
 
-/// Refusals that a core remembers. One more clears them all; retries add those that still matter.
+/// The maximum number of refusals tracked per core. On overflow all are cleared; retries restore the relevant ones.
 const REFUSALS_MAX: usize = 32 * 1024;
 
 /// The first refused batch, by partition and producer id. Only failed appends touch it.

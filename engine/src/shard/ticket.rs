@@ -1,4 +1,4 @@
-//! When an append may be acknowledged.
+//! Tickets, which let callers wait until an append is durable.
 
 use std::time::Duration;
 
@@ -7,18 +7,19 @@ use crate::base::Signal;
 use crate::io::Disk;
 use crate::shard::journal::frame_times::FrameTimes;
 
-/// The number of the journal frame that holds something: comparable with [`Shard::durable`].
+/// The sequence number of the journal frame that holds an entry. The entry may be acknowledged once [`Shard::durable`]
+/// has reached its ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Ticket(pub u64);
 
-/// The core's journal failed: nothing is acknowledged until it finds a file that it can write, which it
-/// tries every second. What waited may still become durable then.
+/// The core's journal failed. Nothing is acknowledged until the shard finds a writable journal file, which it attempts
+/// every second. Pending appends may still become durable then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the journal of this core cannot be written")]
 pub struct Offline;
 
 impl<D: Disk> Shard<D> {
-    /// Every ticket at or below this one may be acknowledged.
+    /// The highest ticket that may be acknowledged. All lower tickets may be acknowledged too.
     #[must_use]
     pub fn durable(&self) -> Ticket {
         Ticket(self.inner.durable.get())
@@ -36,7 +37,7 @@ impl<D: Disk> Shard<D> {
         self.inner.is_offline()
     }
 
-    /// How long the oldest frame on its way to the disk has been so; zero if none is.
+    /// How long the oldest unacknowledged frame has been waiting for the disk, or zero if there is none.
     #[must_use]
     pub fn flight_time(&self) -> Duration {
         let oldest = self.inner.state.borrow().journal.oldest_in_flight();
@@ -46,7 +47,7 @@ impl<D: Disk> Shard<D> {
     /// Waits until `ticket` may be acknowledged.
     ///
     /// # Errors
-    /// [`Offline`] when its frame cannot become durable now. It may later.
+    /// Returns [`Offline`] if the journal cannot be written. The frame may still become durable later.
     pub async fn until_durable(&self, ticket: Ticket) -> Result<(), Offline> {
         loop {
             let wait = self.inner.committed.wait();
@@ -60,8 +61,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits until `ticket` may be acknowledged, however long the core is offline meanwhile: what was taken is
-    /// tried until it is durable, or ends with the process.
+    /// Waits until `ticket` may be acknowledged, even while the shard is offline. An accepted append is retried until
+    /// it is durable or the process exits.
     pub async fn until_certain(&self, ticket: Ticket) {
         loop {
             let wait = self.inner.committed.wait();
@@ -72,7 +73,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// When the frame of a ticket went through its steps; `None` before it is durable, and long after.
+    /// The commit timestamps of a ticket's frame. `None` if the frame is not durable yet or is too old to be tracked.
     #[must_use]
     pub fn frame_times(&self, ticket: Ticket) -> Option<FrameTimes> {
         let times = self.inner.state.borrow().journal.times_of(ticket.0);

@@ -6,8 +6,8 @@ use crate::io::Disk;
 use crate::replica::Tombstones;
 
 impl<D: Disk> Shard<D> {
-    /// Lets the leader of `epoch` remove tombstones and markers below `end`, which all its followers have. A lower `end` must be
-    /// reported before batches are read for the follower that fell back.
+    /// Lets the leader of `epoch` remove tombstones and markers below `end`, which all its followers have. A lower
+    /// `end` must be reported before batches are read for the follower that fell back.
     pub fn set_replicated_end(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(partition) = state.slot(key).and_then(|slot| state.partition(slot)) {
@@ -15,7 +15,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// What batches that were read from `from` on may lack. Call it after the read, since compaction runs concurrently.
+    /// Whether batches read from offset `from` may be missing tombstones. Call it after the read, since compaction runs
+    /// concurrently.
     pub(crate) fn tombstones_from(&self, key: PartitionKey, from: Offset) -> Tombstones {
         let state = self.inner.state.borrow();
         match state.by_key(key).filter(|partition| !partition.tombstones.is_complete_from(from)) {

@@ -1,7 +1,7 @@
-//! Transactions in a partition: how they end, and which are open (KIP-98).
+//! The partition side of transactions: verification, markers and open transactions (KIP-98).
 //!
-//! Batches of a transaction are appended like any other. Whoever lets them in has asked the producer's coordinator first, and shows
-//! with a [`Verification`] that no marker came between the question and the append (KIP-890).
+//! Transactional batches are appended like any others. The caller first checks with the transaction coordinator, and
+//! passes a [`Verification`] so that the append can detect a marker written since that check (KIP-890).
 
 use super::append::{AppendError, Appended, Let};
 use super::state::Shard;
@@ -11,34 +11,35 @@ use crate::log::producers::{ProducerEntry, Verdict};
 use crate::record::{BatchHeader, EndMarker};
 use crate::shard::health::space::Purpose;
 
-/// The end of a producer's transaction in one partition (a control batch, KIP-98).
+/// A transaction marker: the control batch that commits or aborts a transaction in one partition (KIP-98).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Marker {
-    /// The producer, at least 0.
+    /// The producer ID. Must not be negative.
     pub producer_id: i64,
-    /// Its epoch from now on, at least 0.
+    /// The producer's epoch from this marker on. Must not be negative.
     pub producer_epoch: i16,
-    /// The leader epoch of the coordinator's partition, at least 0.
+    /// The leader epoch of the coordinator's partition. Must not be negative.
     pub coordinator_epoch: i32,
-    /// Whether the transaction's records count.
+    /// True for a commit, false for an abort.
     pub committed: bool,
-    /// The `transaction.version` under which the coordinator ended it. From 2 on each end raises the producer's epoch, so a
-    /// marker that does not is one that comes too late (KIP-890, KIP-1228). 0 for what an administrator ends.
+    /// The `transaction.version` under which the coordinator ended the transaction, or 0 for an administrative abort.
+    /// From version 2, every marker bumps the producer epoch, so one that does not is stale (KIP-890, KIP-1228).
     pub transaction_version: i8,
 }
 
 /// A transaction that is open in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OpenTransaction {
-    /// The epoch of its producer.
+    /// The producer's epoch.
     pub producer_epoch: i16,
-    /// Where it began.
+    /// The offset of the transaction's first record in this partition.
     pub first_offset: Offset,
 }
 
 impl<D: Disk> Shard<D> {
-    /// Whether a batch of a transaction would begin it here, or join one of an older epoch: then the producer's coordinator has to say
-    /// first that the partition belongs to it, and [`Shard::append_verified`] is given what this returns. `None`: append it at once.
+    /// Returns a [`Verification`] if the batch would open a transaction here, or continue one from an older epoch. The
+    /// caller must then confirm with the coordinator that the partition is in the transaction, and pass the value to
+    /// [`Shard::append_verified`]. `None` means that the batch can be appended directly.
     #[must_use]
     pub fn verification(&self, key: PartitionKey, header: &BatchHeader) -> Option<Verification> {
         if !header.attributes().is_transactional() {
@@ -49,16 +50,17 @@ impl<D: Disk> Shard<D> {
         let entry = producers.get(header.producer_id());
         let is_open = entry
             .is_some_and(|entry| entry.txn_first_offset.is_some() && entry.epoch == header.producer_epoch());
-        // One that was appended before, or never will be, is answered without a question.
+        // Duplicate and invalid batches are never appended, so they need no verification.
         let is_new = producers.check(header) == Ok(Verdict::Append);
         let last_marker = entry.and_then(ProducerEntry::last_marker);
         (!is_open && is_new).then_some(unasked(last_marker))
     }
 
-    /// As [`Shard::append`], for a batch of a transaction that the coordinator has confirmed.
+    /// Like [`Shard::append`], for a transactional batch that the coordinator has verified.
     ///
     /// # Errors
-    /// As there. [`AppendError::Producer`] says `Unverified` (INVALID_TXN_STATE) if the transaction has ended since it was asked about.
+    /// See [`AppendError`]. [`AppendError::Producer`] holds `Unverified` (INVALID_TXN_STATE) if the transaction has
+    /// ended since verification began.
     pub fn append_verified(
         &self,
         now: Now,
@@ -69,11 +71,11 @@ impl<D: Disk> Shard<D> {
         self.append_if(Purpose::Produce, Let::Verified(verification), now, key, batch)
     }
 
-    /// The same for what a coordinator writes in a producer's transaction: it must show that the transaction goes on, whether or not it is
-    /// open here.
+    /// Appends a transactional offset commit for the group coordinator. It always needs verification, even if the
+    /// transaction is already open in this partition.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Shard::append_verified`].
     pub fn append_offsets(
         &self,
         now: Now,
@@ -84,7 +86,8 @@ impl<D: Disk> Shard<D> {
         self.append_if(Purpose::Commit, Let::Verified(verification), now, key, batch)
     }
 
-    /// Shows that a producer's transaction goes on here, if its coordinator says so after this.
+    /// Captures a producer's last marker, so that a later append can detect whether its transaction has ended. Call it
+    /// before asking the transaction coordinator.
     #[must_use]
     pub fn verification_of(&self, key: PartitionKey, producer_id: i64) -> Verification {
         let state = self.inner.state.borrow();
@@ -92,11 +95,12 @@ impl<D: Disk> Shard<D> {
         unasked(entry.and_then(ProducerEntry::last_marker))
     }
 
-    /// Appends the marker. Where the producer has nothing open, too: from then on the partition knows its epoch.
+    /// Appends a transaction marker. It is written even if the producer has no open transaction here, so that the
+    /// partition learns the producer's epoch.
     ///
     /// # Errors
-    /// As [`Shard::append`]. [`AppendError::Producer`] says `InvalidEpoch` if a newer incarnation of the producer has written here, or the
-    /// transaction that the marker means has ended before, and `CoordinatorFenced` if a later coordinator has.
+    /// See [`AppendError`]. [`AppendError::Producer`] holds `InvalidEpoch` if a newer producer epoch has written here
+    /// or the marker's transaction has already ended, and `CoordinatorFenced` if a newer coordinator has written here.
     pub fn end_transaction(
         &self,
         now: Now,
@@ -108,7 +112,7 @@ impl<D: Disk> Shard<D> {
         self.append_if(Purpose::Commit, Let::End(marker.transaction_version), now, key, &batch)
     }
 
-    /// The producer's transaction that is open here.
+    /// The producer's open transaction in this partition, if any.
     #[must_use]
     pub fn open_transaction(&self, key: PartitionKey, producer_id: i64) -> Option<OpenTransaction> {
         let state = self.inner.state.borrow();
@@ -116,14 +120,14 @@ impl<D: Disk> Shard<D> {
         Some(OpenTransaction { producer_epoch: entry.epoch, first_offset: entry.txn_first_offset? })
     }
 
-    /// Below it, every transaction has ended (LSO); at most the high watermark.
+    /// The last stable offset (LSO), below which every transaction has ended. It never exceeds the high watermark.
     #[must_use]
     pub fn last_stable_offset(&self, key: PartitionKey) -> Option<Offset> {
         Some(self.inner.state.borrow().by_key(key)?.ends.last_stable())
     }
 }
 
-/// What holds where no coordinator is asked.
+/// A verification that checks only the last marker, because no coordinator has supplied its epoch.
 fn unasked(marker: Option<Offset>) -> Verification {
     Verification::After { marker, coordinator_epoch: i32::MAX }
 }

@@ -1,17 +1,17 @@
-//! Several buffers written one behind the other, all in flight together, without a list of futures; and a turn for others.
+//! Helpers for writing several buffers to consecutive file positions without allocating, and for yielding.
 
 use futures_util::future::{OptionFuture, join, join4};
 
 use crate::io::{Disk, DiskFault, DiskResult};
 
-/// Writes in flight at once.
+/// The maximum number of concurrent writes per call.
 const AT_ONCE: usize = 8;
 
-/// Writes chunks from `at` on. Gives the position behind them.
+/// Writes `chunks` consecutively from position `at`, and returns the position after them.
 ///
 /// # Errors
-/// One of those that were in flight together: one without an answer if there is any, for that write is under way
-/// still, else the first. What comes behind them was not begun.
+/// Stops after the first group of concurrent writes that has a failure. Returns a timeout if there was one, because
+/// that write may still complete, and otherwise the first error.
 pub(super) async fn write_chunks<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -23,8 +23,8 @@ pub(super) async fn write_chunks<D: Disk>(
         disk.write(file, position, chunk.clone()).await?;
         return Ok(position + chunk.len() as u64);
     }
-    for some in chunks.chunks(AT_ONCE) {
-        let mut next = some.iter();
+    for group in chunks.chunks(AT_ONCE) {
+        let mut next = group.iter();
         let mut write = || {
             OptionFuture::from(next.next().map(|chunk| {
                 let at = position;
@@ -48,10 +48,10 @@ pub(super) async fn write_chunks<D: Disk>(
     Ok(position)
 }
 
-/// The same, where it is enough that the bytes outlive this process.
+/// Like [`write_chunks`], but through the page cache, for data that only has to survive a process crash.
 ///
 /// # Errors
-/// The first; what comes behind it was not begun.
+/// Stops at the first failed write and returns its error.
 pub(super) async fn write_chunks_cached<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -66,7 +66,7 @@ pub(super) async fn write_chunks_cached<D: Disk>(
     Ok(())
 }
 
-/// Lets the executor run something else once.
+/// Yields once to the executor's other tasks.
 pub(super) async fn yield_now() {
     let mut yielded = false;
     std::future::poll_fn(|cx| {

@@ -1,34 +1,34 @@
-//! What is wrong with the bytes of a checkpoint, for people.
+//! Diagnoses why a checkpoint file cannot be decoded.
 
 use super::format::{CRC_AT, Checkpoint, HEADER_BYTES, is_known, is_newer};
 
-/// Why bytes are no checkpoint.
+/// Why a checkpoint could not be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CheckpointFlaw {
-    /// Another version of the format.
-    #[error("a checkpoint of a later format")]
+    /// The format version is unknown to this release.
+    #[error("the checkpoint has a newer format than this release supports")]
     Newer,
-    /// It does not begin as one does.
-    #[error("it does not begin as a checkpoint does")]
+    /// The magic number is wrong.
+    #[error("invalid checkpoint magic number")]
     Magic,
-    /// It ends before its header says.
-    #[error("it has {has} bytes, and its header says {says}")]
+    /// The file is shorter than its header specifies.
+    #[error("the checkpoint is truncated: found {has} bytes, expected {says}")]
     Short {
-        /// Bytes there are.
+        /// The actual length in bytes.
         has: u64,
-        /// Bytes there should be.
+        /// The expected length in bytes.
         says: u64,
     },
-    /// Its checksum fails.
-    #[error("its checksum fails")]
+    /// The checksum does not match.
+    #[error("checkpoint checksum mismatch")]
     Checksum,
-    /// Its checksum holds, and what it says cannot be.
-    #[error("its checksum holds and its contents contradict themselves")]
+    /// The checksum matches, but the contents are inconsistent.
+    #[error("the checkpoint has a valid checksum but inconsistent contents")]
     Contents,
 }
 
 impl CheckpointFlaw {
-    /// Where, in bytes from the file's start.
+    /// The byte position of the error in the file.
     #[must_use]
     pub fn position(&self) -> u64 {
         match self {
@@ -41,10 +41,10 @@ impl CheckpointFlaw {
 }
 
 impl Checkpoint {
-    /// As [`Checkpoint::decode`], with the reason.
+    /// Like [`Checkpoint::decode`], but reports why decoding failed.
     ///
     /// # Errors
-    /// See [`CheckpointFlaw`].
+    /// See [`CheckpointDecodeError`].
     pub fn explain(bytes: &[u8]) -> Result<Checkpoint, CheckpointFlaw> {
         if let Some(checkpoint) = Checkpoint::decode(bytes) {
             return Ok(checkpoint);
@@ -66,7 +66,7 @@ impl Checkpoint {
         }
         let crc = u32::from_be_bytes(header[CRC_AT..].try_into().expect("four bytes"));
         let body = &bytes[HEADER_BYTES..says as usize];
-        let holds = crc == crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
-        Err(if holds { CheckpointFlaw::Contents } else { CheckpointFlaw::Checksum })
+        let crc_matches = crc == crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
+        Err(if crc_matches { CheckpointFlaw::Contents } else { CheckpointFlaw::Checksum })
     }
 }

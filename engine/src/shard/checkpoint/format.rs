@@ -1,38 +1,51 @@
-//! Checkpoints: what a core's segments hold, so that its journal can be used again.
+//! The checkpoint file format.
 //!
-//! `cores/<core>/checkpoint-0` and `-1` are written in turn, so a torn one leaves the other. All
-//! integers are big-endian, as in the log's own encodings.
+//! `cores/<core>/checkpoint-0` and `-1` are written alternately, so a torn write leaves the other intact. All integers
+//! are big-endian, as in the log's own encodings.
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0–7 | magic `RLCHKPT1`, or `RLCHKPT2` if a partition has flag 32 or a producers' table that earlier releases do not know; `RLCHKPT3` if one has sums of a `.txnindex` |
-//! | 8–15 | generation of the checkpoint: the higher of the two files counts |
+//! | 0–7 | magic: `RLCHKPT1`, `RLCHKPT2` or `RLCHKPT3` |
+//! | 8–15 | checkpoint generation; recovery uses the file with the higher one |
 //! | 16–17 | core |
-//! | 18–25 | journal sequence included: every frame up to it is in what follows |
-//! | 26–33 | next sequence: above every one ever seen |
-//! | 34–41 | incarnation: the highest any journal file of the core has had |
-//! | 42–49 | length of the partitions' bytes |
+//! | 18–25 | sequence number of the last journal frame covered |
+//! | 26–33 | next sequence number, higher than any seen so far |
+//! | 34–41 | highest incarnation used by any of the core's journal files |
+//! | 42–49 | length of the partition data |
 //! | 50–53 | number of partitions |
-//! | 54–57 | CRC-32C of bytes 0–53, then of the partitions' bytes |
-//! | … | partitions |
-//! | … | up to where readers saw them, see `shown`; not part of the length above |
+//! | 54–57 | CRC-32C of bytes 0–53 followed by the partition data |
+//! | … | partition data |
+//! | … | high watermarks (see `high_watermarks`), not included in the length above |
 //!
-//! A partition:
+//! Version 2 is written if a partition has flag 32 or producer state that version 1 cannot represent. Version 3 is
+//! written if a partition has `.txnindex` checksums.
+//!
+//! Each partition is encoded as:
 //!
 //! | field | bytes |
 //! |---|---|
 //! | topic id, partition, ownership generation | 16, 4, 4 |
 //! | log start offset | 8 |
-//! | flags: 1 the files on disk end exactly where the segment does · 2 fenced · 4 damaged ranges follow · 8 offsets may be missing between batches · 16 compacted, to the offset that follows in 8 · 32 transactions | 1 |
+//! | flags | 1 |
+//! | with flag 16: the offset up to which the log is compacted | 8 |
 //! | open block: length, bytes | 2, … |
-//! | segments, index ends | their own encodings (`log::segments`, `log::index`) |
-//! | leader epochs: count, then epoch and start each | 4, 12 each |
-//! | producers: their own encoding (`log::producers`) | … |
-//! | with flag 4: damaged ranges, their own encoding (`log::damage`) | … |
-//! | with flag 32: closed segments with aborted transactions, their own encoding (`log::index`) | … |
+//! | segments and index tails (see `log::segments`, `log::index`) | … |
+//! | leader epochs: count, then each epoch and its start offset | 4, 12 each |
+//! | producer state (see `log::producers`) | … |
+//! | with flag 4: corrupt ranges | … |
+//! | with flag 32: closed segments with aborted transactions (see `log::index`) | … |
 //!
-//! The open block is the last, partial 4 KiB of the active segment. It lives here and not in the
-//! segment, so no block that an acknowledged record lies in is ever rewritten without a copy.
+//! | flag | meaning |
+//! |---|---|
+//! | 1 | sealed: the active segment's files have their exact lengths |
+//! | 2 | the partition is quarantined |
+//! | 4 | the log has corrupt ranges |
+//! | 8 | there may be offset gaps between batches |
+//! | 16 | the log has been compacted |
+//! | 32 | the partition has transaction state |
+//!
+//! The open block is the last, partial 4 KiB block of the active segment. It is stored here instead of in the segment,
+//! so a block with acknowledged records is never rewritten unless another copy exists.
 
 use super::shown;
 use crate::base::{CoreId, LeaderEpoch, Offset, PartitionKey, TopicId};
@@ -42,18 +55,19 @@ use crate::log::index::AbortedIndexes;
 use crate::log::{Damages, IndexTail, LeaderEpochs, ProducerTable, Segments};
 use crate::partition::stored::PartitionState;
 
-/// No checkpoint is longer, in bytes: a bound for reading one back, so none above it is written.
+/// The maximum size of a checkpoint. Recovery reads no more than this, so a larger one must never be written.
 pub(crate) const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
 
 pub(crate) const MAGIC: [u8; 8] = *b"RLCHKPT1";
 
-/// Of a checkpoint with transactions: releases that do not know them refuse it, for they would show what was aborted.
+/// Marks a checkpoint with transaction state. Releases without transactions must reject it, because they would expose
+/// aborted records.
 const MAGIC_WITH_TRANSACTIONS: [u8; 8] = *b"RLCHKPT2";
 
-/// Of one with sums of a `.txnindex`: who does not know them would take it for damaged.
+/// Marks a checkpoint with `.txnindex` checksums, which older releases would otherwise mistake for corruption.
 const MAGIC_WITH_SUMS: [u8; 8] = *b"RLCHKPT3";
 
-/// Bytes of the magic that every version has.
+/// The position of the version digit in the magic. The bytes before it are the same in all versions.
 const VERSION_AT: usize = 7;
 
 pub(crate) const HEADER_BYTES: usize = 58;
@@ -108,7 +122,7 @@ impl PartitionState {
         }
     }
 
-    /// Reads one partition from the start of `bytes`; `None` if they are not one.
+    /// Decodes one partition from the start of `bytes` and returns it with its encoded length. `None` if invalid.
     fn decode(bytes: &[u8]) -> Option<(PartitionState, usize)> {
         let mut at = 0;
         let mut take = |n: usize| {
@@ -153,7 +167,7 @@ impl PartitionState {
             aborted = read;
             at += used;
         }
-        let sound = open.len() < BLOCK
+        let is_valid = open.len() < BLOCK
             && u64::from(segments.active().bytes) % BLOCK as u64 == open.len() as u64
             && index_tail.base() == segments.active().base
             && cleaned >= 0
@@ -175,40 +189,40 @@ impl PartitionState {
             producers,
             aborted,
         };
-        sound.then_some((state, at))
+        is_valid.then_some((state, at))
     }
 }
 
-/// A checkpoint as it was read back.
+/// A decoded checkpoint.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoint {
-    /// Of two that verify, the higher counts.
+    /// Increases with each checkpoint. Recovery uses the valid checkpoint with the higher generation.
     pub generation: u64,
-    /// Every journal frame up to it is in the partitions.
+    /// The sequence number of the last journal frame that this checkpoint covers.
     pub included: u64,
-    /// Above every frame ever seen.
+    /// A sequence number higher than that of any frame seen so far.
     pub next_sequence: u64,
-    /// The highest that a journal file of the core has had.
+    /// The highest incarnation used by any of the core's journal files.
     pub incarnation: u64,
-    /// What the core holds.
+    /// The state of each of the core's partitions.
     pub partitions: Vec<PartitionState>,
-    /// Up to where readers saw those that other brokers have too.
+    /// The high watermarks of the replicated partitions.
     pub shown: Vec<ShownTo>,
 }
 
-/// A partition as a checkpoint has it: the payload of a `state` entry of a journal.
+/// Encodes one partition in checkpoint format, as the payload of a `state` journal entry.
 pub(crate) fn encode_state(state: &PartitionState) -> Vec<u8> {
     let mut out = Vec::new();
     state.encode(&mut out);
     out
 }
 
-/// Reads what [`encode_state`] wrote, all of it; `None` if the bytes are not that.
+/// Decodes the output of [`encode_state`]. Returns `None` if it is invalid or has trailing bytes.
 pub(crate) fn decode_state(bytes: &[u8]) -> Option<PartitionState> {
     PartitionState::decode(bytes).filter(|(_, used)| *used == bytes.len()).map(|(state, _)| state)
 }
 
-/// The numbers of a checkpoint about to be written.
+/// The header fields of a checkpoint that is about to be written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CheckpointHead {
     pub(crate) core: CoreId,
@@ -223,18 +237,18 @@ pub(crate) fn file_name(core: CoreId, slot: u64) -> FileName {
     FileName::core_dir(core).join(format_args!("checkpoint-{slot}"))
 }
 
-/// Starts a checkpoint in `out`: room for the header, then [`PartitionState`]s.
+/// Starts a checkpoint in `out` by reserving space for the header.
 pub(crate) fn begin(out: &mut Vec<u8>) {
     out.clear();
     out.extend(MAGIC);
     out.resize(HEADER_BYTES, 0);
 }
 
-/// Adds a partition.
+/// Appends a partition's state, raising the format version if the partition requires it.
 pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
-    let has_sums = partition.aborted.has_sums() || partition.index.aborted.has_sums();
+    let has_checksums = partition.aborted.has_sums() || partition.index.aborted.has_sums();
     let needed = match partition.has_transactions() {
-        true if has_sums => MAGIC_WITH_SUMS,
+        true if has_checksums => MAGIC_WITH_SUMS,
         true => MAGIC_WITH_TRANSACTIONS,
         false => MAGIC,
     };
@@ -242,12 +256,12 @@ pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
     partition.encode(out);
 }
 
-/// Whether a checkpoint begins here that this release knows.
+/// Whether `bytes` starts with the magic of a supported checkpoint version.
 pub(crate) fn is_known(bytes: &[u8]) -> bool {
     [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_SUMS].iter().any(|magic| bytes.starts_with(magic))
 }
 
-/// Completes the header. False if it is too long for any start to read it: then it must not be written.
+/// Fills in the header. Returns false if the checkpoint is too large for recovery to read and must not be written.
 #[must_use]
 pub(crate) fn seal(out: &mut [u8], head: &CheckpointHead, partitions: u32) -> bool {
     if out.len() as u64 > CHECKPOINT_BYTES_MAX {
@@ -267,14 +281,14 @@ pub(crate) fn seal(out: &mut [u8], head: &CheckpointHead, partitions: u32) -> bo
     true
 }
 
-/// The length of the checkpoint that begins here, by its header, which may be damaged: the file may be longer.
-/// `None` if none begins here.
+/// The checkpoint's length according to its unverified header. The file may be longer. Returns `None` if `bytes` does
+/// not start with a checkpoint header.
 pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<u64> {
     let body_bytes = bytes.starts_with(&MAGIC[..VERSION_AT]).then(|| bytes.get(42..50)).flatten()?;
     Some(u64::from_be_bytes(body_bytes.try_into().ok()?).saturating_add(HEADER_BYTES as u64))
 }
 
-/// Whether a file begins as a checkpoint of another version of the format does.
+/// Whether `bytes` starts with a checkpoint magic of an unknown version.
 pub(crate) fn is_newer(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_known(bytes)
 }
@@ -294,8 +308,9 @@ impl Checkpoint {
         let header = bytes.get(..HEADER_BYTES)?;
         let body = bytes[HEADER_BYTES..].get(..usize::try_from(u64_at(42)?).ok()?)?;
         let crc = u32::from_be_bytes(header[CRC_AT..].try_into().ok()?);
-        let whole = is_known(header) && crc == crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
-        if !whole {
+        let is_valid =
+            is_known(header) && crc == crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
+        if !is_valid {
             return None;
         }
         let mut checkpoint = Checkpoint {
@@ -323,7 +338,7 @@ mod tests {
     use crate::log::index::AbortedTxn;
 
     #[test]
-    fn a_checkpoint_that_no_start_could_read_is_refused() {
+    fn oversized_checkpoint_is_rejected() {
         let head =
             CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
         let mut out = vec![0; CHECKPOINT_BYTES_MAX as usize + 1];
@@ -335,35 +350,35 @@ mod tests {
     }
 
     #[test]
-    fn one_partition_with_sums_decides_the_magic_wherever_it_stands() {
+    fn magic_is_the_highest_version_that_any_partition_needs() {
         let head =
             CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
         let plain = PartitionState::new(PartitionKey::default(), LeaderEpoch(0));
-        let (mut held, mut closed) = (plain.clone(), plain.clone());
-        held.index.on_aborted(AbortedTxn {
+        let (mut active, mut closed) = (plain.clone(), plain.clone());
+        active.index.on_aborted(AbortedTxn {
             producer: 1,
             first: Offset(0),
             last: Offset(1),
             last_stable: Offset(2),
         });
-        closed.aborted.close(Offset(0), held.index.aborted.whole());
+        closed.aborted.close(Offset(0), active.index.aborted.whole());
         for (states, magic) in [
             ([&plain, &plain], b"RLCHKPT1"),
-            ([&held, &plain], b"RLCHKPT2"),
-            ([&closed, &held], b"RLCHKPT3"),
-            ([&held, &closed], b"RLCHKPT3"),
+            ([&active, &plain], b"RLCHKPT2"),
+            ([&closed, &active], b"RLCHKPT3"),
+            ([&active, &closed], b"RLCHKPT3"),
         ] {
             let mut out = Vec::new();
             begin(&mut out);
             states.iter().for_each(|state| add(&mut out, state));
             assert!(seal(&mut out, &head, 2) && out.starts_with(magic));
-            let read = Checkpoint::decode(&out).expect("it is sound").partitions;
+            let read = Checkpoint::decode(&out).expect("the checkpoint is valid").partitions;
             assert!(read.iter().map(|state| &state.aborted).eq(states.map(|state| &state.aborted)));
         }
     }
 
     #[test]
-    fn a_log_that_begins_behind_its_end_is_damage_and_stops_no_process() {
+    fn log_start_after_log_end_is_rejected_without_panicking() {
         let head =
             CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
         let read = |log_start| {
@@ -375,7 +390,7 @@ mod tests {
             assert!(seal(&mut out, &head, 1));
             Checkpoint::decode(&out)
         };
-        assert_eq!(read(Offset(0)).expect("it is sound").partitions.len(), 1);
+        assert_eq!(read(Offset(0)).expect("the checkpoint is valid").partitions.len(), 1);
         assert!(read(Offset(1)).is_none());
     }
 }

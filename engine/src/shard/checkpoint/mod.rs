@@ -1,14 +1,14 @@
-//! Checkpoints: what the segments of a core hold, so that its journal can be used again.
+//! Checkpoints record the state of a core's partitions and segments, so that older journal files can be reused.
 //!
-//! | file | decides |
+//! | module | responsibility |
 //! |---|---|
-//! | `state` | what is known of the checkpoints of a core |
-//! | `format` | the bytes |
-//! | `shown` | behind them: up to where readers saw partitions |
-//! | `slot` | the file that one is written to |
-//! | `take` | when one is taken, and what must be on the disk before it counts |
-//! | `newest` | which of two counts at a start |
-//! | `flaw` | what is wrong with one, for people |
+//! | `state` | in-memory checkpoint state |
+//! | `format` | the file format |
+//! | `high_watermarks` | the optional trailer with high watermarks |
+//! | `slot` | the state of each of the two checkpoint files |
+//! | `take` | scheduling and writing checkpoints |
+//! | `newest` | selecting the checkpoint to recover from |
+//! | `decode_error` | diagnosing invalid checkpoints |
 
 pub(super) mod flaw;
 pub(super) mod format;

@@ -1,4 +1,4 @@
-//! Which checkpoint of a core counts at a start.
+//! Selects which of a core's two checkpoints recovery starts from.
 
 use super::format::{
     CHECKPOINT_BYTES_MAX, Checkpoint, claimed_bytes, file_name, has_corrupt_version, is_newer,
@@ -8,32 +8,33 @@ use crate::base::CoreId;
 use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, write_again};
 use crate::shard::recovery::error::{LossPolicy, RecoveryError};
 
-/// The checkpoint that counts.
+/// The result of reading a core's two checkpoint files.
 #[derive(Default)]
 pub(crate) struct Newest {
-    /// The newest whole one, if there is any.
+    /// The newest valid checkpoint, if any.
     pub(crate) checkpoint: Option<Checkpoint>,
-    /// The other one does not verify or cannot be read: it may have been newer.
+    /// The other checkpoint is corrupt or unreadable, and may have been newer.
     pub(crate) may_be_older: bool,
-    /// … and the disk could not read it.
+    /// The other checkpoint was skipped because of an I/O error.
     pub(crate) passed_over: bool,
     /// Why no checkpoint is left, if the [`LossPolicy`] tolerates that.
     pub(crate) loss: Option<RecoveryError>,
 }
 
-/// The newest whole checkpoint of a core.
+/// Loads the newest valid checkpoint of a core.
+///
+/// A corrupt checkpoint is skipped in favor of the other, which is usable if the journal reaches back to it. If the
+/// first checkpoint ever written is torn, none is returned, and the journal still holds all data.
 ///
 /// # Errors
-/// The disk's; a later format; two checkpoints that both do not verify. One is passed over in favour of the
-/// other, which counts if the journal reaches back to it, and the only one there ever was is torn: then
-/// everything is in the journal still.
+/// Fails on a disk error or a newer format, or if both checkpoints are lost and `policy` does not tolerate that.
 pub(crate) async fn newest<D: Disk>(
     disk: &D,
     core: CoreId,
     policy: LossPolicy,
 ) -> Result<Newest, RecoveryError> {
     let mut newest: Option<(Checkpoint, D::File, Vec<u8>)> = None;
-    let mut broken = 0;
+    let mut invalid = 0;
     let mut unreadable = None;
     let names = disk.list(&FileName::core_dir(core)).await?;
     for slot in 0..2 {
@@ -45,9 +46,9 @@ pub(crate) async fn newest<D: Disk>(
         let bytes = match whole(disk, &file).await {
             Ok(bytes) => bytes,
             Err(error) if error.fault == DiskFault::Io => {
-                tracing::error!(file = %name, %error, "the disk cannot read a checkpoint: the other one counts");
+                tracing::error!(file = %name, %error, "failed to read a checkpoint; falling back to the other checkpoint file");
                 unreadable = Some(error);
-                broken += 1;
+                invalid += 1;
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -63,53 +64,53 @@ pub(crate) async fn newest<D: Disk>(
                 return Err(RecoveryError::Newer(name));
             }
             None => {
-                tracing::warn!(file = %name, "checkpoint does not verify: the other one counts");
-                broken += 1;
+                tracing::warn!(file = %name, "checkpoint is corrupt or incomplete; falling back to the other checkpoint file");
+                invalid += 1;
             }
         }
     }
     let Some((newest, file, bytes)) = newest else {
         let loss = unreadable
             .map(RecoveryError::from)
-            .or((broken == 2).then_some(RecoveryError::NoCheckpoint(core)));
+            .or((invalid == 2).then_some(RecoveryError::NoCheckpoint(core)));
         return match loss {
             Some(error) if !policy.tolerates(&error) => Err(error),
             loss => Ok(Newest { loss, ..Newest::default() }),
         };
     };
-    // A broker that was killed may not have flushed what is read here, or its flush failed, and the next checkpoint is
-    // written over the other one: if the power went then, neither would be left.
+    // Make this checkpoint durable: the previous process may have been killed before flushing it, or its flush may have
+    // failed. The next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
     write_again(disk, &file, 0, &bytes).await?;
     disk.sync_dir(&FileName::core_dir(core)).await?;
     Ok(Newest {
         checkpoint: Some(newest),
-        may_be_older: broken > 0,
+        may_be_older: invalid > 0,
         passed_over: unreadable.is_some(),
         loss: None,
     })
 }
 
-/// As much of the file as its headers claim: what an earlier, longer checkpoint left behind it does not count.
+/// Reads as much of a checkpoint file as its headers specify. Later bytes are left over from a longer checkpoint.
 async fn whole<D: Disk>(disk: &D, file: &D::File) -> DiskResult<Vec<u8>> {
     let mut bytes = disk.read(file, 0, IO_BYTES_MAX).await?.to_vec();
-    // A claim above the bound is damage, for none is written.
+    // A length above the limit is never written, so it indicates corruption.
     let claimed = claimed_bytes(&bytes).filter(|claimed| *claimed <= CHECKPOINT_BYTES_MAX).unwrap_or(0);
     read_to(disk, file, claimed, &mut bytes).await?;
-    // What readers saw stands behind it, and it counts without that too.
-    let shown = async {
+    // The high watermark trailer is optional, so failing to read it is not fatal.
+    let read_trailer = async {
         read_to(disk, file, claimed + shown::HEADER_BYTES as u64, &mut bytes).await?;
-        let more = bytes.get(claimed as usize..).map_or(0, shown::claimed_bytes);
-        read_to(disk, file, claimed + more, &mut bytes).await
+        let trailer_bytes = bytes.get(claimed as usize..).map_or(0, shown::claimed_bytes);
+        read_to(disk, file, claimed + trailer_bytes, &mut bytes).await
     };
-    if let Err(error) = shown.await {
-        tracing::error!(%error, "the disk cannot read up to where readers saw partitions");
+    if let Err(error) = read_trailer.await {
+        tracing::error!(%error, "failed to read high watermarks from the checkpoint; continuing without them");
     }
     Ok(bytes)
 }
 
-/// Reads on until there are so many bytes, or the file ends.
+/// Extends `bytes` from the file until it holds at least `end` bytes or the file ends.
 async fn read_to<D: Disk>(disk: &D, file: &D::File, end: u64, bytes: &mut Vec<u8>) -> DiskResult<()> {
-    // Shorter than a whole read: the file ends there.
+    // A short read means that the end of the file was reached.
     while (bytes.len() as u64) < end && bytes.len().is_multiple_of(IO_BYTES_MAX) {
         let chunk = disk.read(file, bytes.len() as u64, IO_BYTES_MAX).await?;
         if chunk.is_empty() {

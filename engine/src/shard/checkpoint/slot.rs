@@ -1,10 +1,10 @@
-//! What is known of the file that a checkpoint is written to.
+//! The state of a checkpoint file.
 
-/// What is known of the file that a checkpoint is written to.
+/// The state of one of a core's two checkpoint files.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Slot {
-    /// Its name is durable.
+    /// The file's directory entry is durable.
     pub(super) named: bool,
-    /// A write to it had no answer: it may land yet.
+    /// A write to the file timed out and may still complete.
     pub(super) unanswered: bool,
 }

@@ -1,16 +1,16 @@
-//! What is known of the checkpoints of a core.
+//! The in-memory checkpoint state of a core.
 
 use super::slot::Slot;
 use crate::journal::ShownTo;
 
-/// What is known of the checkpoints of a core.
+/// Tracks the current checkpoint and holds the buffers for building the next.
 pub(crate) struct CheckpointState {
-    /// Of the one in force.
+    /// The generation of the latest durable checkpoint.
     pub(super) generation: u64,
     pub(super) buffer: Vec<u8>,
-    /// Up to where readers see the partitions in it.
+    /// The high watermarks captured for the checkpoint being built.
     pub(crate) shown: Vec<ShownTo>,
-    /// The two files that checkpoints are written to in turn.
+    /// The two checkpoint files, which are written alternately.
     pub(super) slots: [Slot; 2],
 }
 
@@ -19,7 +19,7 @@ impl CheckpointState {
         CheckpointState { generation, buffer: Vec::new(), shown: Vec::new(), slots: [Slot::default(); 2] }
     }
 
-    /// The generation of the checkpoint in force; 0 before the first.
+    /// The generation of the latest durable checkpoint, or 0 if there is none.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
     }

@@ -1,8 +1,11 @@
-//! When a checkpoint is taken, what must be on the disk before it counts, and what it lets go of.
+//! Schedules and writes checkpoints.
 //!
-//! Everything that it covers is written to segments first; their files and names are flushed; only then is it
-//! written, over the older of the two, and flushed; only then are journal files free. Whatever fails on the way
-//! leaves the one before it in force.
+//! 1. Write all batches that the checkpoint covers to their segments.
+//! 2. Flush those files and their directory entries.
+//! 3. Overwrite the older of the two checkpoint files and flush it.
+//! 4. Free the journal files that the checkpoint covers.
+//!
+//! If any step fails, the previous checkpoint remains valid.
 
 use std::time::Duration;
 
@@ -17,19 +20,19 @@ use crate::shard::health::offline_state::OfflineCause;
 use crate::shard::state::{Shard, State};
 use crate::shard::transfer::yield_now;
 
-/// Partitions captured between two pauses: about 50 µs of work.
+/// The number of partitions captured between yields, about 50 µs of work.
 const CAPTURE_STEP: usize = 64;
 
-/// After a checkpoint failed, the next try waits this long.
+/// The delay before retrying a failed checkpoint.
 const CHECKPOINT_AGAIN: Duration = Duration::from_secs(1);
 
-/// A checkpoint's file that is longer than this many times what it holds is cut. Not at every checkpoint: a flush
-/// costs more when the length changes.
+/// A checkpoint file is truncated only when it is more than this many times as long as its contents, because a flush
+/// costs more when the file length changes.
 const SLOT_LENGTH_MAX: u64 = 2;
 
 impl<D: Disk> Shard<D> {
-    /// Takes checkpoints whenever half of the journal is used or relaxed topics near the end of a file, and lets go of one that failed. A
-    /// checkpoint that fails is tried again; a core that needs it to go on is offline until then.
+    /// Takes a checkpoint whenever one is due, for example when the journal is half full or a failed journal file can
+    /// be released. A failed checkpoint is retried. If the journal is full, the shard is offline until it succeeds.
     pub(crate) async fn run_checkpoints(&self) {
         let mut not_before = Instant(0);
         loop {
@@ -44,7 +47,7 @@ impl<D: Disk> Shard<D> {
             }
             match self.take_checkpoint().await {
                 Ok(true) => self.cause_over(OfflineCause::Checkpoint),
-                // The try woke the writer, and so itself: the next one comes with the next tick.
+                // The attempt notified this task's own signal, so wait for a tick to avoid a busy loop.
                 Ok(false) => {
                     let error = self.inner.state.borrow().segments.error();
                     error.iter().for_each(|error| self.stops_short(error));
@@ -54,7 +57,7 @@ impl<D: Disk> Shard<D> {
                 Err(error) => {
                     self.is_out_of_space(&error);
                     not_before = now.after(CHECKPOINT_AGAIN);
-                    tracing::error!(core = self.inner.core.0, %error, "a checkpoint failed: it is tried again");
+                    tracing::error!(core = self.inner.core.0, %error, "checkpoint failed; will retry");
                     let starved = {
                         let mut state = self.inner.state.borrow_mut();
                         state.stats.checkpoints_failed += 1;
@@ -68,8 +71,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Writes what the journal holds into the segments, makes it durable, and records it. One at a
-    /// time. False if it could not: the shard stops while a segment, or the journal, cannot be written.
+    /// Writes the journaled batches to segments, flushes them and writes a checkpoint. Concurrent calls are serialized.
+    /// Returns false if the shard is shutting down while a segment or the journal cannot be written.
     pub(crate) async fn take_checkpoint(&self) -> DiskResult<bool> {
         loop {
             let wait = self.inner.files.wait();
@@ -98,14 +101,15 @@ impl<D: Disk> Shard<D> {
         Ok(true)
     }
 
-    /// Captures every partition, some at a time. A lane may be at work on one: its state moves on
-    /// only after a write returned, and a write in flight touches no block that the state counts on.
+    /// Encodes the state of every partition, yielding periodically, and returns their number. Concurrent segment writes
+    /// are safe: the state advances only after a write completes, and a write in flight touches no block that the state
+    /// depends on.
     async fn capture(&self, out: &mut Vec<u8>) -> u32 {
         let (mut slot, mut count) = (0, 0);
         while !self.inner.state.borrow_mut().capture_some(&mut slot, &mut count, out) {
             yield_now().await;
         }
-        // Behind all others: one that left meanwhile may be among both, and is never among none.
+        // Add moved partitions last. One that moves during the capture may then appear twice, but is never missed.
         for state in self.inner.state.borrow().left.values().flatten() {
             add(out, state);
             count += 1;
@@ -113,7 +117,7 @@ impl<D: Disk> Shard<D> {
         count
     }
 
-    /// Flushes what the captured state counts on, writes the checkpoint and frees journal files.
+    /// Flushes the files that the captured state depends on, writes the checkpoint and frees journal files.
     pub(crate) async fn finish_checkpoint(
         &self,
         mut out: Vec<u8>,
@@ -138,19 +142,19 @@ impl<D: Disk> Shard<D> {
         self.flush_written().await?;
         {
             let mut state = inner.state.borrow_mut();
-            // None was when the checkpoint was captured.
+            // A flush has failed since the capture, so the captured state may not be on disk.
             if let Some(name) = state.doubted() {
                 state.segments.note_name();
                 return Err(DiskError::found(DiskOp::Flush, name));
             }
         }
         if !seal(&mut out, &head, partitions) {
-            // The one before it stays in force, and the journal with it.
+            // The previous checkpoint remains valid, and no journal file is freed.
             let file = file_name(inner.core, head.generation % 2);
             return Err(DiskError { op: DiskOp::Write, file, fault: DiskFault::TooLarge, errno: 0 });
         }
-        let shown = std::mem::take(&mut inner.state.borrow_mut().checkpoints.shown);
-        shown::add(&mut out, head.generation, &shown);
+        let watermarks = std::mem::take(&mut inner.state.borrow_mut().checkpoints.shown);
+        shown::add(&mut out, head.generation, &watermarks);
         self.write_slot_of(head.generation, &out).await?;
         {
             let mut state = inner.state.borrow_mut();
@@ -165,9 +169,8 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Writes a checkpoint to the older of the two slots, durably, its name too. While a write to that slot has
-    /// no answer the slot gets another file: what is under way may land at any time, and then it lands in the
-    /// file that has no name any more.
+    /// Durably writes a checkpoint to the older of the two files. If an earlier write to that file timed out, the file
+    /// is unlinked and recreated first, so that the delayed write cannot corrupt the new checkpoint.
     async fn write_slot_of(&self, generation: u64, bytes: &[u8]) -> DiskResult<()> {
         let disk = &self.inner.disk;
         let name = file_name(self.inner.core, generation % 2);
@@ -179,7 +182,7 @@ impl<D: Disk> Shard<D> {
         let file = disk.open(&name, Open::OrCreate).await?;
         let written = self.write_padded(&file, 0, bytes).await;
         if written.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
-            tracing::error!(file = %name, "a write has no answer: the next checkpoint goes to another file");
+            tracing::error!(file = %name, "checkpoint write timed out; the file will be recreated for the next attempt");
             self.inner.state.borrow_mut().checkpoints.slots[at].unanswered = true;
         }
         written?;
@@ -195,56 +198,58 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Has every partition written up to the frame `included`. False if it could not: the shard
-    /// stops while a segment, or the journal, cannot be written.
+    /// Waits until all batches in frames up to `included` are written to segments. Returns false if the shard is
+    /// shutting down while a segment or the journal cannot be written.
     ///
     /// # Errors
-    /// A failed flush dropped what only the journal has still: no checkpoint may pass it.
+    /// Fails if a failed flush lost segment data that now exists only in the journal, which must then be kept.
     pub(crate) async fn force_writes(&self, included: u64) -> DiskResult<bool> {
         {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let oldest = |(slot, p): (usize, &Partition<D>)| (p.tail.oldest_unwritten(), slot as u32);
-            let mut behind: Vec<_> = state.waited_for(0, included).map(oldest).collect();
-            // A frame's memory comes back when all of its partitions are written. In any other order than that of the frames
-            // none does until near the end, and appends wait for it.
-            behind.sort_unstable();
-            state.segments.force(included, behind.into_iter().map(|(_, slot)| slot));
+            let mut lagging: Vec<_> = state.waited_for(0, included).map(oldest).collect();
+            // Write in frame order. A frame's memory is freed only when all its partitions are written, so any other
+            // order would free almost nothing until the end and stall appends.
+            lagging.sort_unstable();
+            state.segments.force(included, lagging.into_iter().map(|(_, slot)| slot));
         }
         self.inner.written.notify();
-        // A partition once written up to a frame stays so: none is looked at again.
-        let (mut next, mut told) = (0, false);
+        // A partition that has caught up to `included` stays caught up, so each scan resumes at `next`.
+        let (mut next, mut reported) = (0, false);
         loop {
             let wait = self.inner.files.wait();
             let stuck = {
                 let state = self.inner.state.borrow();
-                let mut waited_for = state.waited_for(next, included);
-                let Some((slot, _)) = waited_for.next() else { return Ok(true) };
+                let mut pending = state.waited_for(next, included);
+                let Some((slot, _)) = pending.next() else { return Ok(true) };
                 next = slot;
                 if state.segments.any_dropped
                     && let Some(dropped) = state.partitions.iter().flatten().find(|p| p.dropped)
                 {
                     return Err(DiskError::found(DiskOp::Flush, dropped.segment_file(SegmentFile::Log)));
                 }
-                // When the shard stops, what is offline stays unwritten. So does what a failed flush left in doubt once the
-                // lanes have ended.
+                // During shutdown, offline partitions will not be written. Nor will data affected by a failed flush,
+                // once the segment workers have exited.
                 let closing = self.inner.closing.get();
-                let stays = |p: &Partition<D>| p.offline || closing && p.suspect && !p.writing;
-                let stops =
-                    || self.inner.draining.get() && state.waited_for(next, included).all(|(_, p)| stays(p));
-                if (closing && self.inner.is_offline()) || stops() {
+                let is_unwritable = |p: &Partition<D>| p.offline || closing && p.suspect && !p.writing;
+                let should_give_up = || {
+                    self.inner.draining.get()
+                        && state.waited_for(next, included).all(|(_, p)| is_unwritable(p))
+                };
+                if (closing && self.inner.is_offline()) || should_give_up() {
                     return Ok(false);
                 }
                 let all_offline = || state.waited_for(next, included).all(|(_, p)| p.offline);
-                told &= state.journal.is_starved();
-                state.segments.error().filter(|_| !told && state.journal.is_starved() && all_offline())
+                reported &= state.journal.is_starved();
+                state.segments.error().filter(|_| !reported && state.journal.is_starved() && all_offline())
             };
-            // All of the journal is kept for files that cannot be written, and there will be no more of it: producers
-            // are told, and do not wait in vain.
+            // The journal is full, cannot grow, and is pinned by unwritable segments. Go offline so that producers get
+            // an error instead of waiting indefinitely.
             if let Some(error) = stuck
                 && self.wants_journal().is_none()
             {
-                told = true;
+                reported = true;
                 self.go_offline(OfflineCause::Checkpoint, &error);
                 continue;
             }
@@ -254,13 +259,13 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// The partitions from a slot on with something in a frame up to `included` that is in no segment.
+    /// The partitions from `slot` on that have batches in frames up to `included` not yet written to a segment.
     fn waited_for(&self, slot: usize, included: u64) -> impl Iterator<Item = (usize, &Partition<D>)> {
         let rest = self.partitions.iter().enumerate().skip(slot);
         rest.filter_map(move |(slot, p)| Some((slot, p.as_deref().filter(|p| p.is_behind(included))?)))
     }
 
-    /// True when all are captured.
+    /// Encodes up to [`CAPTURE_STEP`] partitions from `slot` on. Returns true when none remain.
     fn capture_some(&mut self, slot: &mut usize, count: &mut u32, out: &mut Vec<u8>) -> bool {
         for _ in 0..CAPTURE_STEP {
             match self.partitions.get_mut(*slot) {

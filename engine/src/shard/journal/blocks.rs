@@ -1,4 +1,4 @@
-//! The blocks of one extent on their way to a segment.
+//! An in-flight extent: blocks that are written directly to a segment as part of a commit.
 
 use std::cell::{Cell, OnceCell};
 
@@ -9,32 +9,32 @@ use crate::journal::FrameEntry;
 use crate::partition::segment_file::Handle;
 use crate::partition::tail::Held;
 
-/// The blocks of one extent on their way.
+/// The buffers and destination of one in-flight extent.
 pub(crate) struct Blocks<D: Disk> {
     pub(super) slot: u32,
-    /// The segment, once it is open; never, if the partition was deleted meanwhile.
+    /// The segment file, once opened. Stays unset if the partition has been deleted.
     pub(super) file: OnceCell<Handle<D>>,
     pub(super) at: u64,
-    /// They replace flushed bytes in place: the flush of their frame makes them durable too.
+    /// The extent overwrites already flushed blocks in place, so the frame's flush also makes it durable.
     pub(super) in_place: bool,
     pub(crate) chunks: SmallVec<[D::Chunk; 4]>,
-    /// Its segment did not take them: their batches ride whole in the frame, and are written later.
+    /// The segment write or flush failed. The batches are journaled in full and written to the segment later.
     pub(crate) failed: Cell<bool>,
 }
 
 impl<D: Disk> Blocks<D> {
-    /// The file whose bytes they have replaced in place.
+    /// The segment file, if this extent overwrote its blocks in place.
     pub(super) fn overwritten(&self) -> Option<D::File> {
         let file = self.file.get().filter(|_| self.in_place && !self.failed.get())?;
         Some(D::File::clone(file))
     }
 
-    /// Where in them the whole blocks of one of their batches begin, bytes.
+    /// The byte offset within this extent of the first whole block of `entry`'s batch.
     pub(super) fn start_of(&self, entry: &FrameEntry) -> usize {
         (entry.position.next_multiple_of(BLOCK as u64) - self.at) as usize
     }
 
-    /// How much of one of their batches is in its segment, once their frame is durable.
+    /// How much of `entry`'s batch is already in its segment once the frame is durable.
     pub(super) fn held(&self, entry: &FrameEntry) -> Held {
         match self.start_of(entry) {
             _ if self.failed.get() => Held::Whole,

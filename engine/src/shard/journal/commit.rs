@@ -1,23 +1,21 @@
-//! Group commit: frames of the journal are written while earlier ones still are.
+//! Pipelined group commit.
 //!
-//! Up to [`FRAMES_IN_FLIGHT`] frames are on their way to the disk at once: one is written while the
-//! flush of another runs. A flush covers a frame only if all its writes had returned before it was
-//! issued, so each frame has its own, and they are acknowledged strictly in the order of their
-//! numbers: what is acknowledged is a durable prefix of the sequence, and no flush mark covers a
-//! frame that is not acknowledged. What arrives meanwhile fills the next frame; under load frames
-//! grow by themselves and a flush is shared by more appends.
+//! Up to [`FRAMES_IN_FLIGHT`] frames are in flight, so one can be written while another is flushed. A flush covers only
+//! writes that completed before it was issued, so each frame needs its own. Frames are acknowledged strictly in
+//! sequence order: the acknowledged frames form a durable prefix, and the flush mark never passes an unacknowledged
+//! frame. New appends fill the next frame in the meantime, so under load frames grow and more appends share each flush.
 //!
-//! | the frame holds | it is acknowledged when all before it are, and |
+//! | frame contents | acknowledged after all earlier frames, and after |
 //! |---|---|
-//! | a batch of a durable topic | its own flush has returned |
-//! | that, behind a relaxed frame without a flush | a flush issued after those acknowledgements has |
-//! | only batches of relaxed topics | it is written |
+//! | a durable topic's batch | its own flush |
+//! | the same, following an unflushed relaxed frame | a flush issued once the earlier frames are acknowledged |
+//! | only relaxed topics' batches | its write |
 //!
-//! The blocks of a frame's extents are written to their segments at the same time, and it is acknowledged only when they are
-//! durable too: by its own flush, begun when they are written, or by one of their segment (`extents`).
+//! A frame's extents are written to their segments concurrently and must also be durable before the acknowledgement.
+//! Either the frame's flush waits for those writes and covers them, or the segment is flushed too (see `extents`).
 //!
-//! All frames in flight lie in one journal file: the next file is begun when none is. When that file
-//! fails they move to another (`relocate`).
+//! All frames in flight are in the same journal file, because files are switched only when none is in flight. If that
+//! file fails, they are rewritten to another (see `relocate`).
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -35,27 +33,27 @@ use crate::partition::tail::{Held, TailBatch};
 use crate::shard::state::{Shard, State};
 use crate::shard::transfer::{write_chunks, write_chunks_cached};
 
-/// Frames on their way to the disk at once.
+/// The maximum number of frames being written or flushed concurrently.
 const FRAMES_IN_FLIGHT: usize = 2;
 
-/// Frame lists kept for reuse.
+/// The number of empty entry vectors kept to avoid allocations.
 const SPARE_LISTS: usize = 4;
 
-/// Cached batches leave memory when less than this share of the pool is free.
+/// Cached batches are evicted when the free space in the buffer pool falls below its size divided by this.
 const EVICT_BELOW_FREE: usize = 4;
 
 /// How a frame is made durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Durability {
-    /// Not before a later flush: it holds relaxed topics' batches only.
+    /// The frame holds only relaxed topics' batches and is left to a later flush.
     Later,
-    /// By a flush right after its own writes.
+    /// The frame is flushed as soon as its own writes complete.
     Alone,
-    /// By a flush that covers the relaxed frames before it too.
+    /// The flush waits for earlier relaxed frames so that it covers them too.
     WithEarlier,
 }
 
-/// A sealed frame and where it goes.
+/// A sealed frame with its assigned journal file and position.
 struct Placed<D: Disk> {
     sequence: u64,
     frame: SealedFrame<D::Buf>,
@@ -69,12 +67,12 @@ impl<D: Disk> Shard<D> {
     /// Writes and acknowledges frames until [`Shard::close`]. Spawn it once.
     pub async fn run_commits(&self) {
         let ended = Cell::new(false);
-        let lanes = async {
+        let workers = async {
             join_all((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_lane())).await;
             ended.set(true);
             self.inner.placed.notify();
         };
-        join(lanes, self.run_headers(&ended)).await;
+        join(workers, self.run_headers(&ended)).await;
     }
 
     async fn run_commit_lane(&self) {
@@ -90,7 +88,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits for its turn, then for work, and seals the open frame. `None` when there will be none.
+    /// Takes the `placing` lock, waits for work, and seals the open frame. Returns `None` at shutdown.
     async fn next_frame(&self) -> DiskResult<Option<Placed<D>>> {
         loop {
             let wait = self.inner.placed.wait();
@@ -106,7 +104,8 @@ impl<D: Disk> Shard<D> {
         placed
     }
 
-    /// False when the shard closes with nothing left to write, or nowhere to write it.
+    /// Waits until a frame should be sealed or a flush is due. Returns false if the shard is closing and is either
+    /// drained or offline.
     async fn until_work(&self) -> bool {
         loop {
             let wait = self.inner.work.wait();
@@ -115,16 +114,16 @@ impl<D: Disk> Shard<D> {
             }
             if !self.inner.broken.get() {
                 let state = self.inner.state.borrow();
-                let alone = self.inner.is_settled(&state);
+                let is_idle = self.inner.is_settled(&state);
                 let frame = &state.frame;
                 let early = state.early_bytes(self.inner.settings.frame_bytes_early);
-                if !frame.is_empty() && (alone || frame.bytes() >= early) {
+                if !frame.is_empty() && (is_idle || frame.bytes() >= early) {
                     return true;
                 }
-                if alone && state.journal.unflushed.due {
+                if is_idle && state.journal.unflushed.due {
                     return true;
                 }
-                if alone && self.inner.closing.get() {
+                if is_idle && self.inner.closing.get() {
                     return false;
                 }
             }
@@ -132,13 +131,13 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Whether the shard closes and its journal takes nothing.
+    /// Whether the shard is closing while its journal cannot be written.
     fn is_stopped(&self) -> bool {
         self.inner.closing.get() && self.inner.is_offline()
     }
 
-    /// Seals the open frame into the active journal file, going to the next file when it is full.
-    /// `None` when the shard closes while it waits for a file.
+    /// Seals the open frame and assigns it a position, switching journal files if the active one is full. Returns
+    /// `None` if the shard closes while waiting for a file.
     async fn place_frame(&self) -> DiskResult<Option<Placed<D>>> {
         loop {
             let wait = self.inner.files.wait();
@@ -190,13 +189,13 @@ impl<D: Disk> Shard<D> {
                 return Ok(None);
             }
             self.inner.state.borrow_mut().journal.starved = true;
-            // Every file holds frames that no checkpoint covers: the writer is asked for one.
+            // Every file holds frames that no checkpoint covers, so wake the checkpointer.
             self.inner.written.notify();
             wait.await;
         }
     }
 
-    /// Waits until every sealed frame is acknowledged. False if that will not come.
+    /// Waits until every sealed frame is acknowledged. Returns false if the shard closes while offline.
     async fn until_settled(&self) -> bool {
         loop {
             let wait = self.inner.committed.wait();
@@ -210,8 +209,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits until the frame `sequence` and all before it are acknowledged. False if the journal's file failed
-    /// meanwhile.
+    /// Waits until all frames up to `sequence` are acknowledged. Returns false if the journal file fails first.
     async fn until_acknowledged(&self, sequence: u64) -> bool {
         loop {
             let wait = self.inner.committed.wait();
@@ -225,7 +223,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Brings a frame to the disk and acknowledges it, after all before it.
+    /// Persists a frame and acknowledges it in sequence order.
     async fn commit(&self, placed: Placed<D>) {
         let Placed { sequence, frame, durability, file, at, sealed } = placed;
         let mut chunks: SmallVec<[D::Chunk; 8]> = SmallVec::new();
@@ -254,8 +252,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Writes a frame and makes it durable; its times when it may be acknowledged. `None` if the journal's file
-    /// failed under another frame first.
+    /// Writes a frame, flushes it as `durability` requires, and returns its timestamps once it may be acknowledged.
+    /// Returns `None` if another frame's I/O on the same journal file failed first.
     async fn carry(
         &self,
         flight: &Flight<D>,
@@ -264,30 +262,31 @@ impl<D: Disk> Shard<D> {
         durability: Durability,
     ) -> DiskResult<Option<FrameTimes>> {
         let disk = &self.inner.disk;
-        let room = self.inner.settings.dirty_bytes_max;
-        let cached = self.inner.state.borrow().journal.may_cache(flight.bytes, room, disk.now());
-        let shared = flight.blocks.iter().any(|blocks| blocks.in_place) && !planted(Bug::FlushBeforeExtents);
-        // Pinned where it is made: it has room for several writes, and each move of it would copy 8 KiB a frame.
-        let in_journal = pin!(async {
+        let dirty_bytes_max = self.inner.settings.dirty_bytes_max;
+        let cached = self.inner.state.borrow().journal.may_cache(flight.bytes, dirty_bytes_max, disk.now());
+        let shares_flush =
+            flight.blocks.iter().any(|blocks| blocks.in_place) && !planted(Bug::FlushBeforeExtents);
+        // Pin in place: this future holds several writes, and each move would copy 8 KiB per frame.
+        let journal_write = pin!(async {
             if durability == Durability::Later && cached {
                 write_chunks_cached(disk, file, at, &flight.chunks).await?;
             } else {
                 write_chunks(disk, file, at, &flight.chunks).await?;
             }
             let written = disk.now();
-            if durability == Durability::Alone && !shared {
+            if durability == Durability::Alone && !shares_flush {
                 disk.flush(file).await?;
             }
             Ok(written)
         });
-        // A flush of the frame before may end well from now on: it says nothing any more, so it is told at
-        // once and not when the extents have come to their end too.
-        let in_journal = async { in_journal.await.inspect_err(|error| self.break_journal(error)) };
-        // Both come to their end: what is given up is not under way any more.
-        let (written, extents) = join(in_journal, self.write_extents(&flight.blocks, true)).await;
+        // After an error, a successful flush of the previous frame proves nothing. Mark the file as failed immediately
+        // instead of waiting for the extent writes.
+        let journal_write = async { journal_write.await.inspect_err(|error| self.break_journal(error)) };
+        // Await both even if one fails, so that a parked frame has no writes in flight.
+        let (written, extents) = join(journal_write, self.write_extents(&flight.blocks, true)).await;
         extents?;
         let written = written?;
-        if durability == Durability::Alone && shared {
+        if durability == Durability::Alone && shares_flush {
             disk.flush_with(file, &flight.overwritten())
                 .await
                 .inspect_err(|error| self.break_journal(error))?;
@@ -305,7 +304,7 @@ impl<D: Disk> Shard<D> {
         Ok(Some(flight.times(written, disk.now(), durability != Durability::Later)))
     }
 
-    /// The frame is durable: its batches become visible, then whoever waits is woken.
+    /// Makes a durable frame's batches visible, then wakes the waiting tasks.
     pub(crate) fn acknowledge(&self, times: &FrameTimes, flight: Flight<D>) {
         let Flight { chunks, blocks, entries, .. } = flight;
         let sequence = times.ticket;
@@ -358,13 +357,13 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// Whether the journal is to be flushed, with the open frame or without one.
+    /// Whether the journal needs a flush, either for the open frame or for earlier relaxed writes.
     pub(super) fn flush_is_next(&self) -> bool {
         self.frame.needs_flush() || self.journal.unflushed.due
     }
 
-    /// Has the open frame tell where the logs end that only the frame before has something of: were that one damaged,
-    /// nothing else would.
+    /// Adds to the open frame the log end offsets of partitions that appear in the previous frame but not in this one.
+    /// If the previous frame is corrupted, recovery has no other way to tell which partitions lost records.
     fn tell_ends(&mut self, disk: &D) {
         let mut slots = std::mem::take(&mut self.journal.last_sealed);
         let mut ends = std::mem::take(&mut self.journal.ends);
@@ -376,13 +375,13 @@ impl<D: Disk> State<D> {
         }
         if !ends.is_empty() {
             let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-            self.frame.push_ends(&ends, take).expect("there is memory beside the pool");
+            self.frame.push_ends(&ends, take).expect("allocation outside the pool cannot fail");
             ends.clear();
         }
         (self.journal.last_sealed, self.journal.ends) = (slots, ends);
     }
 
-    /// Seals the open frame if the active file has room for it.
+    /// Seals the open frame if the active journal file can hold it.
     fn seal(&mut self, now: Instant) -> Option<Placed<D>> {
         if self.journal.ring.has_free() && buggify(Site::JournalFull) {
             return None;
@@ -391,7 +390,7 @@ impl<D: Disk> State<D> {
             return None;
         }
         let (file, at) = self.journal.ring.place(self.sequence, self.frame.disk_bytes())?;
-        let handle = self.journal.files.get(&file.number).cloned().expect("an active file is open");
+        let handle = self.journal.files.get(&file.number).cloned().expect("the active journal file is open");
         let spare = self.journal.spare_entries.pop().unwrap_or_default();
         let flush_mark =
             if planted(Bug::FlushMarkTooEarly) { self.sequence - 1 } else { self.journal.flush_mark };
@@ -411,8 +410,8 @@ impl<D: Disk> State<D> {
         Some(Placed { sequence, frame, durability, file: handle, at, sealed: now })
     }
 
-    /// Puts one batch of a durable frame into its partition's tail. False if there is none to put:
-    /// the partition is gone, or the entry holds no batch.
+    /// Applies one entry of a durable frame, adding its batch to the partition's in-memory tail. Returns false if the
+    /// partition was removed or the entry has no batch.
     fn show(&mut self, sequence: u64, entry: &FrameEntry, chunks: &[D::Chunk], blocks: &[Blocks<D>]) -> bool {
         let Some(partition) = self.partition(entry.slot) else { return false };
         if entry.bytes == 0 {
@@ -442,7 +441,7 @@ impl<D: Disk> State<D> {
         if times.flushed {
             self.journal.flush_mark = times.ticket;
             self.journal.flushed_at = Some(times.durable);
-            // What was sealed behind it is not covered.
+            // The flush does not cover frames that were sealed after this one.
             let sealed = self.journal.unflushed.sealed;
             self.journal.unflushed = crate::shard::journal::state::Unflushed { sealed, ..Default::default() };
             self.stats.flushes += 1;
@@ -452,7 +451,7 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// Drops cached batches where the pool runs short: whoever waits for memory does not drop them.
+    /// Evicts cached batches when the buffer pool runs low, because tasks that are waiting for memory do not evict.
     pub(crate) fn keep_room(&mut self, disk: &D) {
         let goal = disk.pool_size() / EVICT_BELOW_FREE;
         if disk.pool_free() < goal {
@@ -460,22 +459,22 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// Drops cached batches, oldest frame first, until `bytes` more are free. What is in no segment
-    /// yet stays, and its partitions are written next. False if nothing could be dropped.
+    /// Evicts cached batches, oldest frame first, until `bytes` more are free. Batches not yet in a segment are kept,
+    /// and their partitions are scheduled for writing. Returns false if no frame could be freed.
     pub(crate) fn evict(&mut self, bytes: usize, disk: &D) -> bool {
         let goal = disk.pool_free() + bytes;
         let mut any = false;
-        // Held by partitions alone whose files cannot be written: the others do not wait for these.
-        let mut stuck = SmallVec::<[_; 1]>::new();
+        // Frames to put back. Those pinned only by offline partitions are skipped, so they do not block eviction.
+        let mut pinned = SmallVec::<[_; 1]>::new();
         while disk.pool_free() < goal {
             let Some(mut frame) = self.tails.take_oldest() else { break };
             let sequence = frame.sequence;
             let mut kept = 0;
             for i in 0..frame.slots.len() {
                 let slot = frame.slots[i];
-                let gone = self.partition(slot).is_none_or(|p| p.tail.evict(sequence));
-                if !gone {
-                    // One that cannot be written is tried again with the next tick, not at once for ever.
+                let evicted = self.partition(slot).is_none_or(|p| p.tail.evict(sequence));
+                if !evicted {
+                    // Offline partitions are retried on the next tick, which avoids a busy loop.
                     if self.partition(slot).is_some_and(|p| !p.offline) {
                         self.mark_ripe(slot);
                     }
@@ -485,10 +484,10 @@ impl<D: Disk> State<D> {
             }
             frame.slots.truncate(kept);
             if kept > 0 {
-                let of_others =
+                let pinned_by_online =
                     frame.slots.iter().any(|slot| self.partition(*slot).is_some_and(|p| !p.offline));
-                stuck.push(frame);
-                if of_others {
+                pinned.push(frame);
+                if pinned_by_online {
                     break;
                 }
                 continue;
@@ -496,7 +495,7 @@ impl<D: Disk> State<D> {
             any = true;
             self.tails.recycle(frame.slots);
         }
-        while let Some(frame) = stuck.pop() {
+        while let Some(frame) = pinned.pop() {
             self.tails.put_back(frame);
         }
         any

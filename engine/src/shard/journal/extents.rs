@@ -1,14 +1,15 @@
-//! Extents: the whole blocks of a partition's share of a commit, written to its segment with the frame that names them.
+//! Extents: the whole blocks of a partition's batches in a commit, written directly to the segment. The journal frame
+//! stores only a reference to them and the unaligned ends of each batch.
 //!
-//! An extent lies above everything that the segment writer has written or will write before the
-//! batch is acknowledged, so no block has two writers. It goes only into a segment that is open, whose
-//! names are durable and whose file has the blocks: until then the batch is journaled whole. A roll
-//! waits for the batches before it, so a segment is never cut or left under an extent.
+//! An extent lies after everything that the segment writer can write before the batch is acknowledged, so no block has
+//! two writers. The segment must be open, have a durable directory entry, and have the blocks allocated; otherwise the
+//! batch is journaled in full. A roll waits for the preceding batches, so a segment is never truncated or closed while
+//! an extent is in flight.
 //!
-//! | the segment's blocks there | a share goes there from | what makes it durable |
+//! | target blocks | minimum bytes per commit | made durable by |
 //! |---|---|---|
-//! | held bytes of an earlier segment, and the disk overwrites in place | [`ShardSettings::extent_bytes_min_used`] | the one flush of its frame |
-//! | were only allocated | [`ShardSettings::extent_bytes_min`] | a flush of the segment beside that of the frame |
+//! | reused, and overwritten in place | [`ShardSettings::extent_bytes_min_reused`] | the frame's flush |
+//! | allocated but never written | [`ShardSettings::extent_bytes_min`] | a concurrent flush of the segment |
 
 use std::cell::{Cell, OnceCell};
 
@@ -28,20 +29,21 @@ use crate::shard::settings::ShardSettings;
 use crate::shard::state::Shard;
 use crate::shard::transfer::write_chunks;
 
-/// How often a block that the disk cannot read is asked for.
+/// The number of attempts to read a block before an I/O error is reported.
 const READS_MAX: u32 = 5;
 
-/// Of each batch a block rides in the journal, on average. Smaller ones than this would spare too little, however many they are.
+/// Batches smaller than this are not combined into extents. On average one block of each batch goes to the journal
+/// anyway, so they would save too little.
 const BATCH_BYTES_MIN: usize = 3 * BLOCK;
 
 impl<D: Disk> Partition<D> {
-    /// Whether its shares are large enough to go straight to a file that was used before.
+    /// Whether the partition usually appends enough per commit to write extents into a reused segment file.
     pub(crate) fn gains_by_reuse(&self, settings: &ShardSettings) -> bool {
         self.share.usual() >= settings.extent_bytes_min_used && !self.settings.is_relaxed()
     }
 
-    /// Whether a batch at `place` goes straight to its segment. Asks for segments that can take such
-    /// batches if this one is large enough, alone or with those that usually come with it.
+    /// Whether a batch at `place` is written as an extent. If the batch, or the partition's usual volume per commit, is
+    /// large enough, this also asks the segment writer to prepare segments for extents.
     pub(crate) fn takes_extent(&mut self, place: Place, bytes: usize, settings: &ShardSettings) -> bool {
         let position = u64::from(place.position);
         let shape = Shape::of(position, bytes);
@@ -52,8 +54,8 @@ impl<D: Disk> Partition<D> {
             true => settings.extent_bytes_min_used,
             false => settings.extent_bytes_min,
         };
-        let together = if bytes < BATCH_BYTES_MIN { 0 } else { self.share.usual().saturating_sub(BLOCK) };
-        if shape.middle == 0 || shape.middle.max(together) < bytes_min || self.settings.is_relaxed() {
+        let usual_bytes = if bytes < BATCH_BYTES_MIN { 0 } else { self.share.usual().saturating_sub(BLOCK) };
+        if shape.middle == 0 || shape.middle.max(usual_bytes) < bytes_min || self.settings.is_relaxed() {
             return false;
         }
         self.extents = self.extents.max(bytes as u32);
@@ -62,7 +64,7 @@ impl<D: Disk> Partition<D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The extents of a sealed frame with the files that they go to.
+    /// Converts the extents of a sealed frame into pending segment writes.
     pub(crate) fn place_extents(&self, extents: Vec<Extent<D::Buf>>) -> SmallVec<[Blocks<D>; 2]> {
         if extents.is_empty() {
             return SmallVec::new();
@@ -82,13 +84,13 @@ impl<D: Disk> Shard<D> {
         extents.into_iter().map(place).collect()
     }
 
-    /// Writes them all at once and makes them durable: one flush for each segment, but of those written in place only if
-    /// their frame's flush is not `shared` with them. Those that fail are marked, and their partition takes no appends until
-    /// its segment can be written.
+    /// Writes the extents concurrently and flushes each segment once. With `shares_flush`, extents written in place are
+    /// left to the frame's flush. A failed extent is marked, and its partition rejects appends until the segment is
+    /// writable again.
     ///
     /// # Errors
-    /// One of the failures.
-    pub(crate) async fn write_extents(&self, extents: &[Blocks<D>], shared: bool) -> DiskResult<()> {
+    /// Returns one of the errors if any write or flush fails.
+    pub(crate) async fn write_extents(&self, extents: &[Blocks<D>], shares_flush: bool) -> DiskResult<()> {
         if extents.is_empty() {
             return Ok(());
         }
@@ -96,7 +98,7 @@ impl<D: Disk> Shard<D> {
         let mut result = Ok(());
         let placed = extents.iter().filter(|e| !e.failed.get());
         let written = placed.map(|e| async move {
-            // It was open when the batch came, and may have made room for another since.
+            // The file was open at append time, but may have been evicted from the handle cache since.
             let written = match self.file_of(e).await {
                 Ok(Some(file)) => write_chunks(disk, file, e.at, &e.chunks).await.map(drop),
                 Ok(None) => Ok(()),
@@ -111,9 +113,9 @@ impl<D: Disk> Shard<D> {
                 result = Err(error);
             }
         }
-        let flushes = |e: &Blocks<D>| !(e.failed.get() || shared && e.in_place);
+        let needs_flush = |e: &Blocks<D>| !(e.failed.get() || shares_flush && e.in_place);
         let first = |(i, e): &(usize, &Blocks<D>)| {
-            flushes(e) && !extents[..*i].iter().any(|before| before.slot == e.slot && flushes(before))
+            needs_flush(e) && !extents[..*i].iter().any(|before| before.slot == e.slot && needs_flush(before))
         };
         let files =
             extents.iter().enumerate().filter(first).filter_map(|(_, e)| Some((e.file.get()?, e.slot)));
@@ -125,7 +127,7 @@ impl<D: Disk> Shard<D> {
                 result = Err(error);
             }
         }
-        // A flush of the same segment for another frame may have been told what failed in place of ours.
+        // A write error is reported only once, possibly to another frame's flush of the same segment.
         let mut state = self.inner.state.borrow_mut();
         for extent in extents.iter().filter(|e| !e.failed.get()) {
             let suspect = state.partition(extent.slot).filter(|p| p.suspect);
@@ -139,7 +141,7 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The open segment of an extent. `None` if its partition is gone.
+    /// Opens the extent's segment file. Returns `None` if the partition was removed.
     async fn file_of<'a>(&self, extent: &'a Blocks<D>) -> DiskResult<Option<&'a Handle<D>>> {
         if extent.file.get().is_none()
             && let Some(file) = self.open_active(extent.slot).await?
@@ -150,12 +152,12 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Whether the segment holds the blocks of an extent whose flush nothing proves, for good. Reads just them. Blocks
-/// that the disk cannot read may have been acknowledged: they count as held, and whoever reads them is told of the
-/// damage.
+/// During recovery, checks whether an extent that is not known to be flushed is in its segment, and if so makes it
+/// durable. Only the extent's blocks are read. Unreadable blocks may have been acknowledged, so they count as present
+/// and later reads report the corruption.
 ///
 /// # Errors
-/// The disk's. A segment that is missing or ends earlier holds them not.
+/// Returns other disk errors. A missing or short segment file yields `Ok(false)`.
 pub(crate) async fn is_placed<D: Disk>(
     disk: &D,
     place: &BatchPlace,
@@ -166,13 +168,13 @@ pub(crate) async fn is_placed<D: Disk>(
         Ok(None) => return Ok(false),
         Err(error) if error.fault == DiskFault::Io && error.op == DiskOp::Read => {
             let (partition, offset) = (place.key, place.base_offset.0);
-            tracing::error!(%partition, offset, %error, "whether a batch is whole cannot be read");
+            tracing::error!(%partition, offset, %error, "failed to read a batch during recovery; keeping it because it may have been acknowledged");
             return Ok(true);
         }
         Err(error) => return Err(error),
     };
-    // A killed broker may not have flushed what was read, or its flush failed and no later one covers it: were
-    // it gone at the next start, the new checkpoint would count on it.
+    // The next checkpoint will depend on these blocks, so rewrite and flush them. The previous process may have been
+    // killed before flushing, or its flush may have failed, which another flush alone would not repair.
     let file = disk.open(&segment_name(place.key, place), Open::Existing).await?;
     let mut at = extent.at;
     for part in middle.chunks(IO_BYTES_MAX) {
@@ -185,10 +187,10 @@ pub(crate) async fn is_placed<D: Disk>(
     Ok(true)
 }
 
-/// The whole blocks of an extent, if its segment holds them.
+/// Reads an extent's blocks from its segment. Returns `None` if they are missing or fail verification.
 ///
 /// # Errors
-/// The disk's, but for a segment that is missing.
+/// Returns any disk error other than a missing segment file.
 pub async fn blocks_of<D: Disk>(
     disk: &D,
     place: &BatchPlace,
@@ -202,7 +204,7 @@ pub async fn blocks_of<D: Disk>(
         Err(error) if error.fault == DiskFault::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    // Not in the pool: it may be larger than that.
+    // Use the heap, because the extent may be larger than the buffer pool.
     let mut middle = Vec::with_capacity(extent.middle);
     while middle.len() < extent.middle {
         let bytes = (extent.middle - middle.len()).min(IO_BYTES_MAX);
@@ -215,7 +217,7 @@ pub async fn blocks_of<D: Disk>(
     Ok(extent.holds(&middle).then_some(middle))
 }
 
-/// Once that the disk cannot read is not yet damage.
+/// Reads with retries, so that a transient I/O error is not treated as corruption.
 async fn read<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: usize) -> DiskResult<D::Chunk> {
     for _ in 1..READS_MAX {
         match disk.read(file, at, bytes).await {

@@ -1,4 +1,4 @@
-//! The journal files of a shard: prepared ahead, used in turn, flushed for relaxed topics.
+//! Preallocates and rotates journal files, and flushes the writes of relaxed topics.
 
 use super::state::Unflushed;
 use crate::base::{Now, Site, buggify};
@@ -7,26 +7,27 @@ use crate::journal::{JournalFile, file_name};
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Opens the next free file. What relaxed topics have in the file before it need not be flushed for that, as the header says
-    /// so; a flush that is to cover it flushes both.
+    /// Switches to the next free journal file, or returns false if there is none. Relaxed writes in the previous file
+    /// need no flush first, because the new header records the flush mark. The next flush covers both files.
     pub(crate) async fn next_journal(&self) -> DiskResult<bool> {
-        let (file, first, is_late) = {
+        let (file, first, defer_header) = {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let bytes = state.frame.disk_bytes();
             let last = state.journal.ring.active();
             let Some(file) = state.journal.ring.advance(state.sequence, bytes) else { return Ok(false) };
             let unflushed = last.filter(|last| state.journal.unflushed.bytes > 0 && *last != file);
-            // A checkpoint covers what it held.
+            // The reused file's old frames are covered by a checkpoint and no longer need a flush.
             state.journal.behind.retain(|&number| number != file.number);
             state.journal.behind.extend(unflushed.map(|last| last.number));
-            // One that an earlier life left may have a damaged header, for which only its first frame stands in.
+            // A file from an earlier run may have a corrupt header, in which case recovery identifies it only by its
+            // first frame. Its new header must therefore be flushed before that frame is overwritten.
             let is_known = state.journal.files.contains_key(&file.number);
-            let is_late =
+            let defer_header =
                 is_known && unflushed.is_some() && !state.flush_is_next() && state.journal.ring.keep_last();
-            (file, state.sequence, is_late)
+            (file, state.sequence, defer_header)
         };
-        if is_late {
+        if defer_header {
             self.begin_journal_late(file, first).await?;
         } else {
             self.begin_journal(file, first).await?;
@@ -34,8 +35,8 @@ impl<D: Disk> Shard<D> {
         Ok(true)
     }
 
-    /// Makes a journal file ready for use: its blocks are allocated and written once, so that no
-    /// later flush has to convert an extent.
+    /// Creates a journal file and fills it with zeros, so that later flushes do not have to convert unwritten file
+    /// system extents.
     pub(crate) async fn prepare_journal(&self, bytes: u64) -> DiskResult<()> {
         let number = {
             let mut state = self.inner.state.borrow_mut();
@@ -47,7 +48,7 @@ impl<D: Disk> Shard<D> {
         let handle = self.inner.disk.open(&name, Open::OrCreate).await?;
         if let Err(error) = self.fill_journal(&handle, &dir, bytes).await {
             self.is_out_of_space(&error);
-            // A disk that fails for an hour gets no fuller by what is tried every second.
+            // Remove the partial file, so that repeated attempts on a failing disk do not fill it.
             self.inner.disk.remove(&name).await?;
             return Err(error);
         }
@@ -59,7 +60,7 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Gives a new journal file its blocks, and its name a place in the directory.
+    /// Allocates, zero-fills and flushes a new journal file, and syncs its directory.
     async fn fill_journal(&self, handle: &D::File, dir: &FileName, bytes: u64) -> DiskResult<()> {
         self.inner.disk.allocate(handle, bytes).await?;
         let mut zeros = self.take_io(IO_BYTES_MAX).await;
@@ -74,21 +75,21 @@ impl<D: Disk> Shard<D> {
         self.inner.disk.sync_dir(dir).await
     }
 
-    /// Flushes what relaxed topics wrote to journal files before the active one.
+    /// Flushes previous journal files that still hold unflushed relaxed writes.
     pub(super) async fn flush_behind(&self) -> DiskResult<()> {
-        let behind: Vec<(u32, D::File)> = {
+        let previous: Vec<(u32, D::File)> = {
             let state = self.inner.state.borrow();
             let open = |number: &u32| Some((*number, state.journal.files.get(number)?.clone()));
             state.journal.behind.iter().filter_map(open).collect()
         };
-        for (flushed, file) in behind {
+        for (flushed, file) in previous {
             self.inner.disk.flush(&file).await?;
             self.inner.state.borrow_mut().journal.behind.retain(|&number| number != flushed);
         }
         Ok(())
     }
 
-    /// Flushes what relaxed topics wrote.
+    /// Flushes all relaxed writes in the journal.
     pub(crate) async fn flush_journal(&self) -> DiskResult<()> {
         let file = {
             let state = self.inner.state.borrow();
@@ -116,7 +117,8 @@ impl<D: Disk> Shard<D> {
         self.flush_relaxed_if_due(self.inner.now.get());
     }
 
-    /// Relaxed writes are flushed by age here, by count in the commit itself.
+    /// Schedules a flush of relaxed writes if one was requested or `flush.ms` has passed. The commit path handles
+    /// `flush.messages`.
     pub(crate) fn flush_relaxed_if_due(&self, now: Now) {
         let mut state = self.inner.state.borrow_mut();
         let Some(since) = state.journal.unflushed.since else { return };
@@ -130,7 +132,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// I/O memory for the shard's own writes: the reserve that appends leave makes it come soon.
+    /// Waits for a buffer for the shard's own writes. The wait is short because appends leave a reserve in the pool.
     pub(crate) async fn take_io(&self, bytes: usize) -> D::Buf {
         loop {
             let wait = self.inner.room.wait();
@@ -143,7 +145,7 @@ impl<D: Disk> Shard<D> {
                     continue;
                 }
             }
-            // What could not be dropped was marked to be written next.
+            // Eviction has scheduled segment writes for the batches that it could not free.
             self.inner.written.notify();
             wait.await;
         }

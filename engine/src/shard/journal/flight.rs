@@ -1,4 +1,4 @@
-//! A frame on its way to the disk, and where the bytes of its batches lie.
+//! An in-flight journal frame, and helpers that locate batches in its buffers.
 
 use smallvec::SmallVec;
 
@@ -7,19 +7,19 @@ use crate::base::Instant;
 use crate::io::{Disk, Slice};
 use crate::journal::{FrameEntry, Shape, Stored};
 
-/// A frame on its way to the disk, with all that it takes to send it again.
+/// A frame that is being written, with everything needed to rewrite it to another journal file.
 pub(crate) struct Flight<D: Disk> {
     pub(crate) sequence: u64,
     pub(crate) chunks: SmallVec<[D::Chunk; 8]>,
     pub(crate) blocks: SmallVec<[Blocks<D>; 2]>,
     pub(crate) entries: Vec<FrameEntry>,
     pub(crate) sealed: Instant,
-    /// Bytes on disk.
+    /// The frame's size on disk.
     pub(crate) bytes: u64,
 }
 
 impl<D: Disk> Flight<D> {
-    /// Files in which its extents have replaced bytes in place: its own flush covers these.
+    /// The segment files that this frame's extents overwrote in place. The frame's flush must cover them.
     pub(super) fn overwritten(&self) -> SmallVec<[D::File; 8]> {
         self.blocks.iter().filter_map(Blocks::overwritten).collect()
     }
@@ -52,7 +52,7 @@ pub(super) fn middle_slices<D: Disk>(
     slices_of(&blocks.chunks, blocks.start_of(entry), Shape::of(entry.position, entry.bytes as usize).middle)
 }
 
-/// The part `start..start + bytes` of a frame that lies in consecutive chunks.
+/// Returns the byte range `start..start + bytes` of the concatenated `chunks`, without copying.
 pub(crate) fn slices_of<C>(chunks: &[C], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
 where
     C: Clone + std::ops::Deref<Target = [u8]>,
@@ -71,6 +71,6 @@ where
         bytes -= n;
         start = 0;
     }
-    assert!(bytes == 0, "the frame holds its entries");
+    assert!(bytes == 0, "entry extends past the end of the frame");
     slices
 }

@@ -1,31 +1,31 @@
-//! When the last frames of the journal went through their steps, by the disk's clock.
+//! Commit timestamps of recent journal frames, measured with the disk's clock.
 //!
-//! Kept for whoever answers the requests of a frame: it knows how long each step was. A fixed number of
-//! frames is kept, so that noting one allocates nothing; who asks too late is told nothing.
+//! Request handlers use them to break latency down by stage. They are kept in a fixed-size ring, so recording never
+//! allocates and old entries are overwritten.
 
 use crate::base::Instant;
 
-/// Frames whose times are kept; far more than are in flight.
+/// The number of recent frames whose timestamps are kept. It is far more than can be in flight.
 pub const FRAMES_KEPT: usize = 64;
 
-/// One frame.
+/// The commit timestamps of one journal frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FrameTimes {
-    /// Its number; no frame has number 0.
+    /// The frame's sequence number, which is never 0.
     pub ticket: u64,
-    /// It took no more batches.
+    /// When the frame stopped accepting batches.
     pub sealed: Instant,
-    /// All its bytes were written; the blocks of its extents may still be under way.
+    /// When the journal write completed. Extent writes may still have been in flight.
     pub written: Instant,
-    /// It and all before it may be acknowledged.
+    /// When this frame and all earlier ones were ready to be acknowledged.
     pub durable: Instant,
-    /// Its bytes on disk.
+    /// The frame's size on disk.
     pub bytes: u64,
-    /// Whether it was flushed; a relaxed frame is acknowledged before.
+    /// Whether the frame was flushed. Relaxed frames are acknowledged without a flush.
     pub flushed: bool,
 }
 
-/// The last frames.
+/// A ring of the most recent frames' timestamps, indexed by sequence number.
 #[derive(Debug)]
 pub(crate) struct RecentFrames(pub(crate) [FrameTimes; FRAMES_KEPT]);
 

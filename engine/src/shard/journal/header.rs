@@ -1,14 +1,18 @@
-//! The header that opens a journal file, and who waits until it is durable.
+//! Writes the header that starts each use of a journal file.
 //!
-//! Its flush takes as long as the device needs for all that it has cached of segments: tens of milliseconds where nobody else
-//! flushes. So between frames of relaxed topics it is *late*: written as they are, and flushed beside them. A power cut may then
-//! take it, and with it those frames, which were not promised.
+//! Flushing the header also flushes all segment data in the device's cache, which takes tens of milliseconds if nothing
+//! else flushes regularly. Between relaxed frames the flush is therefore *deferred*: the header is written like those
+//! frames and flushed in the background. A power loss may then lose the header and the frames after it, which relaxed
+//! topics allow.
 //!
-//! | while it is late | why |
-//! |---|---|
-//! | no frame is flushed, and no further file begun | nothing that is promised lies behind a header that may be lost, and only one may be |
-//! | the file before it is not used again ([`crate::journal::Ring::keep_last`]) | a start needs a header at or before the end of its checkpoint |
-//! | every start leaves out one incarnation | frames may be on the disk without their header, and must never pass for those of a later use |
+//! Three rules make this safe:
+//!
+//! - Until the header is durable, no frame is flushed and no further file is started. Durable data thus never depends
+//!   on a header that may be lost, and at most one header is at risk.
+//! - Until then, the previous file is not reused ([`crate::journal::Ring::pin_previous`]), because recovery needs a
+//!   header at or before the end of its checkpoint.
+//! - Every startup skips one incarnation. Frames may reach the disk without their header, and must never be mistaken
+//!   for frames from a later use of the file.
 
 use std::cell::Cell;
 
@@ -21,7 +25,7 @@ use crate::shard::health::offline_state::OfflineCause;
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Makes a file the one that begins with the frame `first`: its header is durable when this returns.
+    /// Starts a journal file at frame sequence `first`. The header is durable on return.
     pub(super) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
         let (handle, block) = self.new_header(file, first).await?;
         self.inner.disk.write_durably(&handle, 0, block).await?;
@@ -29,7 +33,7 @@ impl<D: Disk> Shard<D> {
         Ok(handle)
     }
 
-    /// The same with a header that is only written.
+    /// Like [`Shard::begin_journal`], but leaves the header's flush to a background task.
     pub(super) async fn begin_journal_late(&self, file: JournalFile, first: u64) -> DiskResult<()> {
         let (handle, block) = self.new_header(file, first).await?;
         self.inner.disk.write_cached(&handle, 0, block.clone()).await?;
@@ -39,12 +43,12 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Makes late headers durable, until the commits have `ended`.
+    /// Flushes deferred headers until the commit workers have `ended`.
     pub(super) async fn run_headers(&self, ended: &Cell<bool>) {
         loop {
             let wait = self.inner.placed.wait();
-            let late = self.inner.state.borrow().journal.late_header();
-            let Some((incarnation, file, block)) = late else {
+            let deferred = self.inner.state.borrow().journal.late_header();
+            let Some((incarnation, file, block)) = deferred else {
                 if ended.get() {
                     return;
                 }
@@ -76,9 +80,9 @@ impl<D: Disk> Shard<D> {
     }
 
     fn note_begun(&self) {
-        // Whoever waited for a checkpoint to free one need not wait any more, and nobody may ask for one again.
+        // The shard no longer needs a checkpoint to free a file. Clear that cause here, as none may become due.
         self.cause_over(OfflineCause::Checkpoint);
-        // A new file may be the half that is used: the writer prepares the next.
+        // The journal may now be half full, in which case another file must be preallocated.
         self.inner.written.notify();
     }
 

@@ -1,18 +1,18 @@
-//! The journal of a core: what is appended is durable here first.
+//! The per-core journal: a write-ahead log, shared by all partitions, in which appends first become durable.
 //!
-//! | file | decides |
+//! | module | responsibility |
 //! |---|---|
-//! | `state` | what the journal of a core has in memory beside its open frame |
-//! | `commit` | which frame leaves when, and when it is acknowledged |
-//! | `flight` | a frame on its way |
-//! | `extents` | the blocks of large batches go straight to their segments |
-//! | `blocks` | one such extent on its way |
-//! | `files` | journal files are prepared ahead and used in turn |
-//! | `header` | who waits until the header of the next file is durable |
-//! | `room` | whether another file is needed, or a checkpoint |
-//! | `relocate` | a journal file failed: its frames go to another |
-//! | `shown` | up to where readers see what other brokers have too, for the next start |
-//! | `frame_times` | how long the last frames took, step by step |
+//! | `state` | in-memory journal state other than the open frame |
+//! | `commit` | sealing, writing and acknowledging frames |
+//! | `flight` | an in-flight frame |
+//! | `extents` | writing large batches directly to segments |
+//! | `blocks` | an in-flight extent |
+//! | `files` | preallocating, rotating and flushing journal files |
+//! | `header` | writing and flushing file headers |
+//! | `capacity` | deciding when another file or a checkpoint is needed |
+//! | `relocate` | failing over to another journal file |
+//! | `high_watermarks` | persisting the high watermarks of replicated partitions |
+//! | `frame_times` | commit timestamps of recent frames |
 
 pub(super) mod blocks;
 pub(super) mod commit;

@@ -1,19 +1,18 @@
-//! When the journal's file fails: what is not acknowledged goes to another file.
+//! Journal failover: rewrites unacknowledged frames to another file after an I/O error.
 //!
-//! A write or flush that failed leaves unknown what the file holds of the frames in flight, and a flush
-//! that succeeds afterwards says nothing about them. So nothing more is acknowledged on that file. Every
-//! frame in flight is still in memory: once all lanes have given theirs up, they are written again, in
-//! order, to a fresh file whose header names the first of them, and are acknowledged on its flush. Frames
-//! of the old file at or above that number are void from then on, whatever they hold.
+//! After a failed write or flush, the on-disk state of the frames in flight is unknown, and a later successful flush
+//! proves nothing about them. No further frame is acknowledged on that file. The frames are still in memory, so each
+//! commit worker parks its frame. They are then rewritten in order to a fresh file and acknowledged after its flush.
+//! The new header records the first rewritten sequence number, which invalidates the old file's frames from that number
+//! on.
 //!
-//! | what failed | what becomes of the frames in flight |
-//! |---|---|
-//! | a write or flush of the journal's file | all are written again to a fresh file |
-//! | a write or flush of an extent | the same, with that batch whole in the journal; its partition takes no appends until its segment can be written |
-//! | the fresh file too | the core is offline; another try follows every second, and none of them is lost |
+//! - If a journal write or flush fails, all frames in flight are rewritten.
+//! - If an extent write or flush fails, they are also rewritten, with the affected batches journaled in full. The
+//!   partition rejects appends until its segment is writable again.
+//! - If the fresh file fails too, the shard goes offline, keeps the frames, and retries every second.
 //!
-//! The file that failed is never written again. What it holds of acknowledged frames stays until a
-//! checkpoint, which is asked for at once, covers them; then it is removed.
+//! The failed file is never written again. A checkpoint is requested immediately, and the file is deleted once a
+//! checkpoint covers its acknowledged frames.
 
 use std::time::Duration;
 
@@ -25,62 +24,62 @@ use crate::journal::{FILE_HEADER_BYTES, Stored, file_name, reframe};
 use crate::shard::health::offline_state::OfflineCause;
 use crate::shard::state::Shard;
 
-/// The time between two tries to find a file that can be written.
+/// The interval between attempts to find a writable journal file.
 const MOVE_AGAIN: Duration = Duration::from_secs(1);
 
 impl<D: Disk> Shard<D> {
-    /// Nothing more is acknowledged on the active journal file.
+    /// Marks the active journal file as failed, so that no further frame is acknowledged on it.
     pub(crate) fn break_journal(&self, error: &DiskError) {
         if !self.inner.broken.replace(true) && !self.has_lost_directory() {
             tracing::error!(
                 core = self.inner.core.0,
                 %error,
-                "the journal's file failed: what is not acknowledged is written to another"
+                "journal commit failed; rewriting unacknowledged records to another journal file"
             );
             self.inner.state.borrow_mut().stats.journals_failed += 1;
         }
         self.inner.committed.notify();
     }
 
-    /// Gives up a frame that was in flight. Whoever gives up the last moves them all.
+    /// Sets an in-flight frame aside for rewriting. The worker that parks the last frame performs the failover.
     pub(crate) async fn park(&self, flight: Flight<D>) {
         self.inner.state.borrow_mut().journal.parked.push(flight);
         self.inner.committed.notify();
         self.move_if_parked().await;
     }
 
-    /// Moves the frames in flight if all of them are given up.
+    /// Fails over to another journal file if all frames in flight are parked.
     pub(crate) async fn move_if_parked(&self) {
-        let all = {
+        let all_parked = {
             let state = self.inner.state.borrow();
             state.journal.parked.len() as u64 == state.sequence - 1 - self.inner.durable.get()
         };
-        if all && !self.has_lost_directory() {
+        if all_parked && !self.has_lost_directory() {
             self.move_journal().await;
         }
     }
 
     async fn move_journal(&self) {
         let inner = &self.inner;
-        let kept = { inner.state.borrow_mut().journal.ring.set_aside() };
+        let failed_file = { inner.state.borrow_mut().journal.ring.set_aside() };
         let mut tries = 0_u64;
         while let Err(error) = self.move_once().await {
             tries += 1;
             self.go_offline(OfflineCause::Journal, &error);
-            // A write without an answer is still under way and may land after a later one to the same blocks.
+            // Never reuse a file after a timeout: the write may still complete and overwrite newer data.
             if error.fault == DiskFault::Timeout {
                 inner.state.borrow_mut().journal.ring.abandon();
                 self.remove_failed_journals().await;
             } else {
                 inner.state.borrow_mut().journal.ring.give_back();
             }
-            let again = inner.now.get().mono.after(MOVE_AGAIN);
+            let retry_at = inner.now.get().mono.after(MOVE_AGAIN);
             loop {
                 let ticked = inner.ticked.wait();
                 if inner.closing.get() {
                     return;
                 }
-                if inner.now.get().mono >= again {
+                if inner.now.get().mono >= retry_at {
                     break;
                 }
                 ticked.await;
@@ -89,18 +88,18 @@ impl<D: Disk> Shard<D> {
         inner.broken.set(false);
         self.cause_over(OfflineCause::Journal);
         let file = inner.state.borrow().journal.ring.active().map(|file| file.number);
-        tracing::warn!(core = inner.core.0, left = ?kept, file, tries, "the journal goes on in another file");
+        tracing::warn!(core = inner.core.0, left = ?failed_file, file, tries, "journal writes resumed in another file");
         inner.committed.notify();
         inner.work.notify();
         inner.files.notify();
         inner.room.notify();
-        // A checkpoint lets go of the file that failed.
+        // Wake the checkpointer so that the failed file can be deleted.
         inner.written.notify();
     }
 
     async fn move_once(&self) -> DiskResult<()> {
         let inner = &self.inner;
-        // A segment that takes its extents after all saves their way through the journal.
+        // Extents that reach their segments do not have to be copied into the journal.
         self.extents_again().await;
         let first = inner.durable.get() + 1;
         let bytes = {
@@ -122,7 +121,10 @@ impl<D: Disk> Shard<D> {
         };
         for (sequence, frame) in &frames {
             let placed = inner.state.borrow_mut().journal.ring.place(*sequence, frame.len());
-            assert!(placed.is_some_and(|(_, position)| position == at), "the file was chosen for them");
+            assert!(
+                placed.is_some_and(|(_, position)| position == at),
+                "the new journal file must fit all parked frames"
+            );
             self.write_padded(&file, at, frame).await?;
             at += frame.len() as u64;
         }
@@ -138,20 +140,19 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Writes extents of given-up frames once more, where no attempt failed yet. One that fails rides whole in
-    /// its frame.
+    /// Rewrites the parked frames' extents that have not failed yet. Batches of failed extents are journaled in full.
     async fn extents_again(&self) {
-        // Nobody else looks at them while they are moved.
+        // No other task accesses the parked frames during failover.
         let parked = std::mem::take(&mut self.inner.state.borrow_mut().journal.parked);
         for flight in &parked {
             if let Err(error) = self.write_extents(&flight.blocks, false).await {
-                tracing::error!(%error, "a segment did not take a batch: it goes through the journal");
+                tracing::error!(%error, "failed to write a batch directly to its segment; writing it to the journal instead");
             }
         }
         self.inner.state.borrow_mut().journal.parked = parked;
     }
 
-    /// A journal file that holds nothing yet and has room for these bytes of frames.
+    /// Starts an empty journal file that can hold `bytes` of frames, creating one if necessary.
     async fn fresh_journal(&self, first: u64, bytes: usize) -> DiskResult<D::File> {
         loop {
             let file = self.inner.state.borrow_mut().journal.ring.advance(first, bytes);
@@ -165,21 +166,21 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Removes journal files that failed, once nothing of theirs is needed.
+    /// Deletes failed journal files whose frames are no longer needed.
     pub(crate) async fn remove_failed_journals(&self) {
-        let gone = self.inner.state.borrow_mut().journal.ring.take_gone();
-        for file in gone {
+        let obsolete = self.inner.state.borrow_mut().journal.ring.take_gone();
+        for file in obsolete {
             self.inner.state.borrow_mut().journal.files.remove(&file.number);
             let name = FileName::core_dir(self.inner.core).join(file_name(file.number));
             if let Err(error) = self.inner.disk.remove(&name).await {
-                tracing::warn!(%error, "a journal file that failed stays");
+                tracing::warn!(%error, "could not delete a failed journal file; it still uses disk space");
             }
         }
     }
 }
 
 impl<D: Disk> Flight<D> {
-    /// The frame for another file. Extents whose segment failed are whole in it.
+    /// Re-encodes the frame for another journal file, with the data of failed extents inlined.
     fn reframed(&self, incarnation: u64, flush_mark: u64) -> Vec<u8> {
         let mut frame = Vec::with_capacity(self.bytes as usize);
         self.chunks.iter().for_each(|chunk| frame.extend_from_slice(chunk));
@@ -195,7 +196,7 @@ impl<D: Disk> Flight<D> {
         })
     }
 
-    /// Its times, of which `written` and `durable` are known only now.
+    /// Builds the frame's commit timestamps.
     pub(crate) fn times(&self, written: Instant, durable: Instant, flushed: bool) -> FrameTimes {
         FrameTimes {
             ticket: self.sequence,

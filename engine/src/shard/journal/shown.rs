@@ -1,11 +1,12 @@
-//! Up to where readers see partitions that other brokers have too is written down once a second, where it has changed: a start
-//! of this broker shows as much again, also while the others are away.
+//! Persists the changed high watermarks of replicated partitions once per second. A restarted broker can then serve the
+//! same records even while the other replicas are down.
 //!
-//! It rides in the open frame, or in one of its own if nobody appends. Nobody waits for it: what was shown in the last second
-//! before a crash may have to wait for the other replicas. Checkpoints hold it too, so a clean stop leaves nothing out.
+//! The entries join the open frame, or form their own if there are no appends. No request waits for them, so records
+//! committed in the last second before a crash may stay invisible until the other replicas return. Checkpoints also
+//! store high watermarks, so a clean shutdown loses none.
 //!
-//! It is as safe as the records that it speaks of. A flush for the sake of a relaxed topic would hold up its producers each second,
-//! and keep its frames out of the page cache for good.
+//! An entry has the same durability as its topic. Flushing for a relaxed topic would stall its producers every second
+//! and permanently keep its frames out of the page cache.
 
 use std::time::Duration;
 
@@ -15,14 +16,14 @@ use crate::journal::ShownTo;
 use crate::shard::append::FRAME_BYTES_TARGET;
 use crate::shard::state::{Shard, State};
 
-/// How often.
+/// How often changed high watermarks are journaled.
 const SHOWN_EVERY: Duration = Duration::from_secs(1);
 
-/// Partitions of one frame: 256 KiB. The others follow in the next.
+/// The maximum number of high watermarks per frame (256 KiB). The rest go into later frames.
 const SHOWN_AT_ONCE: usize = 8192;
 
 impl<D: Disk> Shard<D> {
-    /// Time passes: puts into the open frame what is due.
+    /// Journals the changed high watermarks if the interval has passed. Called on every tick.
     pub(crate) fn write_shown(&self, now: Now) {
         let is_stopping = self.inner.draining.get() || self.inner.closing.get();
         if is_stopping || self.inner.is_offline() || self.inner.settings.read_only {
@@ -35,7 +36,7 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// Whether the open frame has more than before.
+    /// Adds the high watermarks that are due to the open frame. Returns whether any were added.
     fn push_shown(&mut self, now: Instant, disk: &D) -> bool {
         let due = self.journal.shown.last.after(SHOWN_EVERY);
         let fits = || self.frame.fits(SHOWN_AT_ONCE * size_of::<ShownTo>(), FRAME_BYTES_TARGET);
@@ -48,24 +49,24 @@ impl<D: Disk> State<D> {
         for slot in slots.drain(..count) {
             let Some(partition) = self.partition(slot) else { continue };
             partition.shows_more = false;
-            let shown = partition.shown();
-            if std::mem::replace(&mut partition.shown_in_journal, shown) != shown
-                && let Some(shown) = partition.shown_to()
+            let watermark = partition.shown();
+            if std::mem::replace(&mut partition.shown_in_journal, watermark) != watermark
+                && let Some(watermark) = partition.shown_to()
             {
-                list.push(shown);
+                list.push(watermark);
                 durable |= !partition.settings.is_relaxed();
             }
         }
-        let has_more = !list.is_empty();
-        if has_more {
+        let has_entries = !list.is_empty();
+        if has_entries {
             let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-            self.frame.push_shown(&list, durable, take).expect("there is memory beside the pool");
+            self.frame.push_shown(&list, durable, take).expect("allocation outside the pool cannot fail");
             list.clear();
         }
         if slots.is_empty() {
             self.journal.shown.last = now;
         }
         (self.journal.shown.slots, self.journal.shown.list) = (slots, list);
-        has_more
+        has_entries
     }
 }

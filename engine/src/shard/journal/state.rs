@@ -1,4 +1,4 @@
-//! What the journal of a core has in memory beside its open frame.
+//! The in-memory state of a core's journal, other than the open frame.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,88 +10,91 @@ use crate::shard::journal::flight::Flight;
 use crate::shard::journal::frame_times::{FRAMES_KEPT, FrameTimes, RecentFrames};
 use rustc_hash::FxHashMap;
 
-/// What relaxed topics have written but not flushed.
+/// Relaxed writes that have not been flushed.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Unflushed {
     pub(crate) bytes: u64,
     pub(crate) since: Option<Now>,
     pub(crate) due: bool,
-    /// The last sealed frame that no flush will cover is behind the last that one will.
+    /// The most recently sealed frame will not be flushed by its own commit.
     pub(crate) sealed: bool,
 }
 
-/// Frames of relaxed topics are written to memory of the system alone once no frame was flushed for so long. A flush then has to
-/// write all of them first, and whoever waits for it waits as long: consumers that commit offsets, mostly, every five seconds.
+/// Relaxed frames go through the page cache only after no frame has been flushed for this long. A flush must first
+/// write back all cached frames, which delays the request that needs it. Typically that is a consumer committing
+/// offsets every five seconds.
 const CACHED_AFTER: Duration = Duration::from_secs(10);
 
-/// Frames up to so many bytes go there for the sake of their latency. Longer ones only if they need never reach the disk: the
-/// system has room for all of the journal, and checkpoints do not sync the file system.
+/// Relaxed frames up to this size use the page cache for lower latency. Larger frames use it only if they may never
+/// need writeback: the whole journal fits in dirty memory, and checkpoints do not sync the file system.
 const SHORT_FRAME_BYTES: u64 = 64 * 1024;
 
-/// A flush of one more file takes as long as writing so many bytes: 0.11 ms a file that has grown, on a disk of 600 MB/s.
+/// The cost of flushing one more file, in equivalent bytes written: 0.11 ms for a file that has grown, at 600 MB/s.
 const FLUSH_BYTES: u64 = 64 * 1024;
 
-/// More are not flushed one by one, whatever that would spare: segments wait for a flush once too many have unflushed writes,
-/// and producers for segments. With 10,000 partitions 1,700 flushes held them for 0.2 s, on a busy disk for seconds.
+/// The maximum number of files to flush individually. Segment writes wait for a flush once too many files are
+/// unflushed, and producers wait for segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s,
+/// and for seconds on a busy disk.
 const FLUSHES_MAX: usize = 256;
 
-/// How far the header of the active file has come.
+/// The durability of the active journal file's header.
 pub(super) enum Header<D: Disk> {
-    /// It is durable, or no frame is placed until it is.
+    /// The header is durable, or will be before any frame is placed in the file.
     Durable,
-    /// This block is written to this file, and not flushed yet.
+    /// The header block has been written to this file but not yet flushed.
     Late(D::File, D::Chunk),
-    /// That flush failed: the next frame goes to another file.
+    /// The deferred flush failed, so the next frame must go to another file.
     Failed(DiskError),
 }
 
-/// Up to where readers see partitions: what is to be written down of it.
+/// Tracks the high watermarks that have yet to be journaled.
 #[derive(Default)]
 pub(crate) struct ShownState {
-    /// Partitions whose high watermark may have risen, each once.
+    /// The slots of partitions whose high watermark may have advanced, without duplicates.
     pub(crate) slots: Vec<u32>,
-    /// When something was written last.
+    /// When high watermarks were last journaled.
     pub(super) last: Instant,
-    /// A list to fill, kept for its memory.
+    /// A scratch buffer, kept to avoid allocations.
     pub(super) list: Vec<ShownTo>,
 }
 
-/// What the journal of a core has in memory beside its open frame.
+/// The in-memory state of a core's journal, other than the open frame.
 pub(crate) struct JournalState<D: Disk> {
-    /// The highest frame known flushed.
+    /// The sequence number of the last frame known to be flushed.
     pub(super) flush_mark: u64,
-    /// Relaxed batches written since the last flush, and since when.
+    /// The size and age of the relaxed writes since the last flush.
     pub(super) unflushed: Unflushed,
     /// Frames up to this one must be flushed even if they hold only relaxed records.
     pub(super) flush_requested: u64,
-    /// Files before the active one that hold such batches: a flush that is to cover them flushes these, too.
+    /// The numbers of previous journal files with unflushed relaxed writes. The next flush must include them.
     pub(super) behind: Vec<u32>,
     /// When a frame was last flushed.
     pub(super) flushed_at: Option<Instant>,
-    /// When a flush of segments last had too many of them to go one by one. The next may find few, and says nothing by that.
+    /// When a segment flush last had too many files to flush individually. This is a time rather than a flag, because
+    /// one later flush with few files does not show that the load has changed.
     synced_all_at: Option<Instant>,
     pub(super) incarnation: u64,
     pub(super) header: Header<D>,
     pub(super) ring: Ring,
-    /// Entries of extents since the last checkpoint began.
+    /// The number of extent entries since the last checkpoint began.
     pub(crate) extents: u32,
     pub(super) files: FxHashMap<u32, D::File>,
     pub(super) next_file: u32,
-    /// The last frame that holds the state of a partition: its file must be one that may.
+    /// The last frame with a partition state entry. Such a frame needs a file whose header allows state entries.
     pub(super) last_state: u64,
-    /// The active file is.
+    /// The active file's header allows state entries.
     pub(super) takes_states: bool,
-    /// The open frame waits for a journal file.
+    /// The open frame is waiting for a free journal file.
     pub(super) starved: bool,
-    /// Since when it has waited for its place: a disk may hang before any frame is in flight.
+    /// When the open frame began waiting for a file position. This detects a disk that hangs with no frame in flight.
     pub(super) placing_since: Option<Instant>,
     pub(super) spare_entries: Vec<Vec<FrameEntry>>,
-    /// Partitions that the last sealed frame has something of.
+    /// The slots of the partitions with entries in the last sealed frame.
     pub(super) last_sealed: Vec<u32>,
-    /// A list to fill, kept for its memory.
+    /// A scratch buffer, kept to avoid allocations.
     pub(super) ends: Vec<LogEnd>,
     pub(crate) shown: ShownState,
-    /// Frames that were in flight when the journal's file failed.
+    /// Frames that were in flight when the journal file failed.
     pub(super) parked: Vec<Flight<D>>,
     pub(super) recent: RecentFrames,
     /// When each frame in flight was sealed, oldest first.
@@ -127,17 +130,17 @@ impl<D: Disk> JournalState<D> {
         }
     }
 
-    /// Whether a frame of so many bytes that needs no flush may stay in the system's memory, which has `room` for the journal.
-    pub(super) fn may_cache(&self, bytes: u64, room: u64, now: Instant) -> bool {
+    /// Whether a relaxed frame of size `bytes` may be written through the page cache.
+    pub(super) fn may_cache(&self, bytes: u64, dirty_bytes_max: u64, now: Instant) -> bool {
         let is_long_ago = |at: Option<Instant>| at.is_none_or(|at| now.since(at) > CACHED_AFTER);
-        let stays = is_long_ago(self.synced_all_at) && self.ring.bytes_total() <= room;
-        is_long_ago(self.flushed_at) && (bytes <= SHORT_FRAME_BYTES || stays)
+        let avoids_writeback = is_long_ago(self.synced_all_at) && self.ring.bytes_total() <= dirty_bytes_max;
+        is_long_ago(self.flushed_at) && (bytes <= SHORT_FRAME_BYTES || avoids_writeback)
     }
 
     /// Whether the header of the active file is durable.
     ///
     /// # Errors
-    /// Why it never will be.
+    /// Returns the error of a failed deferred header flush.
     pub(super) fn has_header(&self) -> DiskResult<bool> {
         match &self.header {
             Header::Durable => Ok(true),
@@ -146,13 +149,14 @@ impl<D: Disk> JournalState<D> {
         }
     }
 
-    /// A header that waits for its flush: its incarnation, its file, its block.
+    /// The incarnation, file and block of the header that awaits a deferred flush, if any.
     pub(super) fn late_header(&self) -> Option<(u64, D::File, D::Chunk)> {
         let Header::Late(file, block) = &self.header else { return None };
         Some((self.incarnation, file.clone(), block.clone()))
     }
 
-    /// That flush has ended. It says nothing if its file has failed meanwhile, and another was begun.
+    /// Records the result of a deferred header flush. It is ignored if the journal has since failed over to another
+    /// file.
     pub(super) fn settle_header(&mut self, incarnation: u64, flushed: DiskResult<()>) {
         if incarnation != self.incarnation {
             return;
@@ -163,28 +167,29 @@ impl<D: Disk> JournalState<D> {
         self.header = flushed.map_or_else(Header::Failed, |()| Header::Durable);
     }
 
-    /// So many files and directories are about to be flushed. Whether to do that one by one: a sync of the file system would write
-    /// the frames in the system's memory too, which the next ones overwrite there once a checkpoint has covered them.
+    /// Decides whether to flush `flushes` files and directories individually instead of syncing the file system. A sync
+    /// would also write back cached journal frames, which could otherwise be overwritten in the page cache after a
+    /// checkpoint without ever reaching the disk.
     pub(crate) fn plan_flush(&mut self, flushes: usize, now: Instant) -> bool {
         let unflushed = self.unflushed.bytes.min(self.ring.bytes_used());
-        let spares = flushes <= FLUSHES_MAX && unflushed > flushes as u64 * FLUSH_BYTES;
-        if !spares && unflushed > 0 {
+        let individually = flushes <= FLUSHES_MAX && unflushed > flushes as u64 * FLUSH_BYTES;
+        if !individually && unflushed > 0 {
             self.synced_all_at = Some(now);
         }
-        spares
+        individually
     }
 
-    /// The highest frame known flushed.
+    /// The sequence number of the last frame known to be flushed.
     pub(crate) fn flush_mark(&self) -> u64 {
         self.flush_mark
     }
 
-    /// The frame with this number holds the state of a partition.
+    /// Records that frame `sequence` contains a partition state entry.
     pub(crate) fn note_state(&mut self, sequence: u64) {
         self.last_state = sequence;
     }
 
-    /// The highest incarnation that a file has had.
+    /// The highest incarnation used by any journal file.
     pub(crate) fn incarnation(&self) -> u64 {
         self.incarnation
     }
@@ -194,17 +199,17 @@ impl<D: Disk> JournalState<D> {
         self.starved
     }
 
-    /// Bytes that no checkpoint covers yet.
+    /// The journal bytes that no checkpoint covers yet.
     pub(crate) fn bytes_used(&self) -> u64 {
         self.ring.bytes_used()
     }
 
-    /// A file with this number is there: none gets it again.
+    /// Records the number of an existing journal file, so that new files get higher numbers.
     pub(crate) fn note_number(&mut self, number: u32) {
         self.next_file = self.next_file.max(number + 1);
     }
 
-    /// Uses a file that an earlier life left, if there are fewer than `files_max`.
+    /// Adds a journal file from an earlier run to the ring, unless the ring already has `files_max` files.
     pub(crate) fn reuse(&mut self, file: JournalFile, files_max: usize) {
         if self.ring.files() < files_max {
             self.ring.add(file);
@@ -216,24 +221,24 @@ impl<D: Disk> JournalState<D> {
         self.ring.has_free()
     }
 
-    /// A checkpoint begins.
+    /// Records the journal position at the start of a checkpoint.
     pub(crate) fn mark(&mut self) {
         self.ring.mark();
         self.extents = 0;
     }
 
-    /// A checkpoint covers every frame up to `included`: files with no others are free.
+    /// Frees the files whose frames are all covered by a checkpoint up to sequence `included`.
     pub(crate) fn cover(&mut self, included: u64) {
         self.ring.trim(included);
         self.starved = false;
     }
 
-    /// When the oldest frame in flight was sealed, or the open one began to wait for a file; `None` if there is neither.
+    /// When the oldest frame in flight was sealed, or else when the open frame began waiting for a file.
     pub(crate) fn oldest_in_flight(&self) -> Option<Instant> {
         self.sealed.front().copied().or(self.placing_since)
     }
 
-    /// When a frame went through its steps.
+    /// The timestamps in `frame`'s ring position. The caller must check that they belong to that frame.
     pub(crate) fn times_of(&self, frame: u64) -> FrameTimes {
         self.recent.0[(frame % FRAMES_KEPT as u64) as usize]
     }

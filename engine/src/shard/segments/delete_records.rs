@@ -1,77 +1,82 @@
-//! DeleteRecords: a client raises the log start.
+//! DeleteRecords: advances the log start offset at a client's request.
 //!
-//! The rise is an entry of the journal like any append, and is answered once that is durable. It never
-//! goes back, and it may lie above the written end: what it hides may still be on its way to a segment.
+//! The new offset is journaled like an append, and the response waits until it is durable. The log start offset never
+//! decreases. It may be beyond the data in the segment files, because deleted records may still be waiting for the
+//! segment writer.
 
 use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::io::Disk;
 use crate::shard::state::Shard;
 use crate::shard::ticket::Ticket;
 
-/// A partition and where its log shall start.
+/// A request to advance one partition's log start offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeleteRecords {
-    /// Which.
+    /// The partition to delete records from.
     pub key: PartitionKey,
-    /// Records below it go; `None` stands for the high watermark.
+    /// Records below this offset are deleted. `None` means the high watermark.
     pub before: Option<Offset>,
 }
 
-/// Why a log start was not raised. Nothing has changed then, unless the core went offline meanwhile.
+/// Why DeleteRecords failed for a partition. The log is unchanged, unless the shard went offline during the request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// The shard does not host it.
+    /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     UnknownPartition,
-    /// Another core has it now: clients look again (NOT_LEADER_OR_FOLLOWER).
-    #[error("the partition is not led on this core any more")]
+    /// The partition moved to another core. Clients refresh their metadata and retry (NOT_LEADER_OR_FOLLOWER).
+    #[error("the partition has moved to another core")]
     Moved,
-    /// Negative, or above the high watermark.
+    /// The offset is negative or above the high watermark.
     #[error("offset {asked} is not between 0 and the high watermark {high_watermark}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         asked: Offset,
-        /// Consumers see what is below.
+        /// The partition's high watermark.
         high_watermark: Offset,
     },
-    /// The core's journal failed, the shard closes, or is read only.
+    /// The journal failed, or the shard is shutting down or read-only.
     #[error("the core is offline")]
     Offline,
 }
 
 impl<D: Disk> Shard<D> {
-    /// Raises the log starts of partitions, all in as few group commits as they fit. Each answer is the
-    /// log start in force, durable; one that was there or above already stays. The segments below go
-    /// with the next [`Shard::housekeep`].
-    pub async fn delete_records(&self, wants: &[DeleteRecords]) -> Vec<Result<Offset, DeleteRecordsError>> {
-        let mut begun = Vec::with_capacity(wants.len());
-        for want in wants {
-            begun.push(self.begin_delete(want).await);
+    /// Advances the log start offsets of several partitions in as few group commits as possible. Each result is the
+    /// durable log start offset, which may already have been higher than requested. The next [`Shard::apply_retention`]
+    /// deletes the segments below it.
+    pub async fn delete_records(
+        &self,
+        requests: &[DeleteRecords],
+    ) -> Vec<Result<Offset, DeleteRecordsError>> {
+        let mut pending = Vec::with_capacity(requests.len());
+        for request in requests {
+            pending.push(self.begin_delete(request).await);
         }
-        let last = begun.iter().filter_map(|b| b.as_ref().ok()).filter_map(|(_, ticket)| *ticket).max();
+        let last = pending.iter().filter_map(|b| b.as_ref().ok()).filter_map(|(_, ticket)| *ticket).max();
         let durable = match last {
             Some(ticket) => self.until_durable(ticket).await.is_ok(),
             None => true,
         };
         let state = self.inner.state.borrow();
-        begun
+        pending
             .into_iter()
-            .zip(wants)
-            .map(|(begun, want)| {
-                let (start, ticket) = begun?;
+            .zip(requests)
+            .map(|(pending, request)| {
+                let (start, ticket) = pending?;
                 if ticket.is_some() && !durable {
                     return Err(DeleteRecordsError::Offline);
                 }
-                // Another raise may have gone further meanwhile.
-                Ok(state.by_key(want.key).map_or(start, |p| p.ends.log_start().max(start)))
+                // A concurrent operation may have advanced the offset further.
+                Ok(state.by_key(request.key).map_or(start, |p| p.ends.log_start().max(start)))
             })
             .collect()
     }
 
-    /// Puts one rise into the open frame, waiting for room. No ticket where there is nothing to raise.
+    /// Adds one new log start offset to the open frame, waiting under backpressure. Returns no ticket if the offset
+    /// does not change.
     async fn begin_delete(
         &self,
-        want: &DeleteRecords,
+        request: &DeleteRecords,
     ) -> Result<(Offset, Option<Ticket>), DeleteRecordsError> {
         loop {
             let read_only = self.inner.settings.read_only;
@@ -81,13 +86,14 @@ impl<D: Disk> Shard<D> {
             let pushed = {
                 let mut guard = self.inner.state.borrow_mut();
                 let state = &mut *guard;
-                let slot = state.slot(want.key).ok_or_else(|| match state.left.contains_key(&want.key) {
-                    true => DeleteRecordsError::Moved,
-                    false => DeleteRecordsError::UnknownPartition,
-                })?;
+                let slot =
+                    state.slot(request.key).ok_or_else(|| match state.left.contains_key(&request.key) {
+                        true => DeleteRecordsError::Moved,
+                        false => DeleteRecordsError::UnknownPartition,
+                    })?;
                 let partition = state.partition(slot).ok_or(DeleteRecordsError::UnknownPartition)?;
                 let high_watermark = partition.ends.high_watermark();
-                let asked = want.before.unwrap_or(high_watermark);
+                let asked = request.before.unwrap_or(high_watermark);
                 if asked < Offset::ZERO || asked > high_watermark {
                     return Err(DeleteRecordsError::OutOfRange { asked, high_watermark });
                 }

@@ -1,50 +1,50 @@
-//! The deleted files of a core whose bytes are still to be given back.
+//! The queue of deleted files whose disk space has not been reclaimed yet.
 
 use std::collections::VecDeque;
 
 use crate::base::{CoreId, Instant, Offset};
 use crate::io::FileName;
 
-/// Bytes given back at a time, at least; files that are no larger are removed at once.
+/// The minimum number of bytes reclaimed per step. Files up to this size are removed immediately.
 pub(super) const STEP: u64 = 2 * 1024 * 1024;
 
-/// A step is this part of all that waits, if that is more: no load deletes faster for long.
+/// Each step reclaims at least the backlog divided by this, so that reclamation keeps up with any deletion rate.
 const STEP_PART: u64 = 2048;
 
-/// What the files are called in the core's directory, before their number.
+/// The name prefix of deleted files in the core's directory. A number follows it.
 const PREFIX: &str = "dead-";
 
-/// A deleted segment that is not cut yet, for a new one may have it.
+/// A deleted segment file that is kept intact for a while, so that a new segment can reuse it.
 #[derive(Debug)]
 pub(super) struct Offer {
     pub(super) name: FileName,
     pub(super) bytes: u64,
-    /// The offset that it began with.
+    /// The base offset of the deleted segment.
     pub(super) base: Offset,
-    /// Frames up to this one may write extents to it.
+    /// Frames up to this sequence number may still write extents to the file.
     pub(super) behind: u64,
     pub(super) until: Instant,
 }
 
-/// The deleted files of a core, those that are cut next first.
+/// A core's deleted files, in the order in which their space is reclaimed.
 #[derive(Debug, Default)]
 pub(crate) struct DeletedFiles {
     pub(super) files: VecDeque<(FileName, u64)>,
     pub(super) bytes: u64,
-    /// Those that end first, first.
+    /// Files available for reuse, ordered by expiry time.
     pub(super) offers: VecDeque<Offer>,
     number: u64,
-    /// Nobody writes whom it could disturb.
+    /// The broker has had no recent writes, so reclamation need not be throttled.
     pub(super) quiet: bool,
 }
 
 impl DeletedFiles {
-    /// Bytes that are still to be given back.
+    /// The number of bytes still to be reclaimed.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// A file of the core's directory that an earlier life left; whether it is one.
+    /// Queues a file found at startup if its name marks it as deleted. Returns whether it was queued.
     pub(crate) fn find(&mut self, name: &FileName, bytes: u64) -> bool {
         let Some(number) = name.base().strip_prefix(PREFIX).and_then(|n| n.parse().ok()) else {
             return false;
@@ -64,18 +64,20 @@ impl DeletedFiles {
         self.files.push_back((name, bytes));
     }
 
-    pub(super) fn offer(&mut self, offer: Offer) {
-        self.offers.insert(self.offers.partition_point(|other| other.until <= offer.until), offer);
+    pub(super) fn offer(&mut self, candidate: Offer) {
+        self.offers.insert(self.offers.partition_point(|other| other.until <= candidate.until), candidate);
     }
 
-    /// A file for the segment that begins at `base`, and its bytes. None that began there too: a topic that is made again and sent the same load has
-    /// batches of the same offsets at the same places, and the old ones would pass for them where a write is lost.
+    /// Takes a file to reuse for the segment at `base`, and returns its name and size. Files that had the same base
+    /// offset are skipped: a recreated topic with the same workload has the same offsets at the same positions, so
+    /// after a lost write the old batches could be mistaken for new ones.
     pub(super) fn take_offer(&mut self, base: Offset, durable: u64) -> Option<(FileName, u64)> {
-        let at = self.offers.iter().position(|offer| offer.base != base && offer.behind <= durable)?;
-        self.offers.remove(at).map(|offer| (offer.name, offer.bytes))
+        let at =
+            self.offers.iter().position(|candidate| candidate.base != base && candidate.behind <= durable)?;
+        self.offers.remove(at).map(|candidate| (candidate.name, candidate.bytes))
     }
 
-    /// The file that is cut next, its bytes, and those that stay.
+    /// Dequeues the next file to shrink. Returns its name, its current size and its size after this step.
     pub(super) fn next(&mut self) -> Option<(FileName, u64, u64)> {
         let step = STEP.max(self.bytes / STEP_PART);
         let (name, bytes) = self.files.pop_front()?;

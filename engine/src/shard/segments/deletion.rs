@@ -1,13 +1,13 @@
-//! Deleted files: their names go at once, their bytes slowly.
+//! Deletes files immediately, but reclaims their space gradually.
 //!
-//! Freeing gigabytes at a stroke makes every other write of the file system wait. So a large file that is
-//! deleted is renamed to `cores/<core>/dead-<number>`, which takes a moment, and is cut there from its end, a
-//! step with each tick of the clock. No other name leads to it, and the next start goes on where this one
-//! stopped. When the disk is nearly full, or nobody writes, one step follows the other.
+//! Freeing gigabytes at once stalls all other writes to the file system. A large file is therefore renamed to
+//! `cores/<core>/dead-<number>`, which is fast, and then truncated by one step per clock tick. Nothing else refers to
+//! it, and reclamation resumes after a restart. When the disk is nearly full or the broker is idle, the steps run
+//! without pauses.
 //!
-//! A topic is deleted once the metadata log says so, and that is before its first file goes. So a broker that dies in
-//! between leaves files that no partition leads to; the next one removes them, of those topics only whose
-//! deletion it has read. What the metadata merely does not know is kept.
+//! A topic's deletion is committed to the metadata log before any of its files is removed, so a crash can leave
+//! orphaned files. The next startup removes them, but only for topics whose deletion is recorded in the metadata. Files
+//! of topics that are merely unknown are kept.
 
 use rustc_hash::FxHashMap;
 
@@ -17,7 +17,7 @@ use crate::io::{Disk, DiskFault, DiskResult, FileName, Open};
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Deletes a file: its name is gone when this returns, its bytes soon.
+    /// Deletes a file. Its name is gone on return, but its space may be reclaimed later.
     pub(crate) async fn delete_file(&self, name: &FileName, bytes: u64) -> DiskResult<()> {
         let disk = &self.inner.disk;
         if bytes <= STEP && !buggify(Site::CutSmallFiles) {
@@ -29,24 +29,24 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Gives a file the name of a deleted one. `None` if it was removed instead.
+    /// Renames a file to `dead-<number>` and returns the new name, or `None` if it had to be removed instead.
     pub(super) async fn take_name(&self, name: &FileName) -> DiskResult<Option<FileName>> {
         let disk = &self.inner.disk;
         let dead = self.inner.state.borrow_mut().segments.deleted_files.next_name(self.inner.core);
         match disk.rename(name, &dead).await {
-            // Not even room for a name.
+            // The disk is too full even for a new directory entry.
             Err(error) if error.fault == DiskFault::NoSpace => disk.remove(name).await.map(|()| None),
             renamed => renamed.map(|()| Some(dead)),
         }
     }
 
-    /// Deletes a file of the core's directory that nobody opens any more, under the name that it has.
+    /// Queues an unused file in the core's directory for gradual deletion under its current name.
     pub(crate) fn give_back(&self, name: FileName, bytes: u64) {
         self.inner.state.borrow_mut().segments.deleted_files.push(name, bytes);
         self.inner.deleted.notify();
     }
 
-    /// Deletes what a directory holds, and removes it.
+    /// Deletes a directory and the files in it.
     pub(crate) async fn delete_dir(&self, dir: &FileName) -> DiskResult<()> {
         for entry in self.inner.disk.list(dir).await? {
             self.delete_file(&entry.name, entry.len).await?;
@@ -54,7 +54,7 @@ impl<D: Disk> Shard<D> {
         self.inner.disk.remove(dir).await
     }
 
-    /// Removes a deleted topic's directory if nothing is left in it: the last of its cores does.
+    /// Removes a deleted topic's directory if it is empty, which is the case for the last core to finish.
     pub(crate) async fn remove_topic_dir(&self, topic: TopicId) -> DiskResult<()> {
         let dir = FileName::topic_dir(topic);
         if self.inner.disk.list(&dir).await?.is_empty() {
@@ -63,23 +63,23 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Gives back what an earlier life left of these topics, which are deleted and hosted by nobody.
+    /// Removes the files that an earlier run left for these deleted topics. No shard may be hosting them.
     ///
     /// # Errors
-    /// The disk's. The next start tries again.
+    /// Returns any disk error. The next startup retries.
     pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) -> DiskResult<()> {
         if deleted.is_empty() || self.inner.settings.read_only {
             return Ok(());
         }
         let deleted: FxHashMap<FileName, TopicId> =
             deleted.iter().map(|&topic| (FileName::topic_dir(topic), topic)).collect();
-        let mut left = self.inner.disk.list(&FileName::new("topics")).await?;
-        left.retain(|entry| entry.is_dir && deleted.contains_key(&entry.name));
-        if left.is_empty() {
+        let mut orphaned = self.inner.disk.list(&FileName::new("topics")).await?;
+        orphaned.retain(|entry| entry.is_dir && deleted.contains_key(&entry.name));
+        if orphaned.is_empty() {
             return Ok(());
         }
-        tracing::info!(topics = left.len(), "removing what was left of topics that are deleted");
-        for topic in &left {
+        tracing::info!(topics = orphaned.len(), "removing leftover files of deleted topics");
+        for topic in &orphaned {
             for partition in self.inner.disk.list(&topic.name).await? {
                 if partition.is_dir && partition.name.base().parse::<u32>().is_ok() {
                     self.delete_dir(&partition.name).await?;
@@ -90,59 +90,59 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Whether no core has written lately, or one has: beside producers deletion takes its time.
+    /// Sets whether all cores have been free of writes recently. Otherwise deletion is throttled to protect producers.
     pub fn set_quiet(&self, quiet: bool) {
         self.inner.state.borrow_mut().segments.deleted_files.quiet = quiet;
     }
 
-    /// Gives back the bytes of deleted files until [`Shard::close`].
+    /// Reclaims the space of deleted files until [`Shard::close`].
     pub(crate) async fn run_deletions(&self) {
         loop {
             let (deleted, ticked) = (self.inner.deleted.wait(), self.inner.ticked.wait());
             if self.inner.closing.get() {
                 return;
             }
-            let (next, hurry) = {
+            let (next, unthrottled) = {
                 let mut state = self.inner.state.borrow_mut();
                 (
                     state.segments.deleted_files.next(),
                     state.segments.deleted_files.quiet || state.health.is_tight_of_space(),
                 )
             };
-            let Some((name, bytes, left)) = next else {
+            let Some((name, bytes, remaining)) = next else {
                 deleted.await;
                 continue;
             };
-            self.shorten(name, bytes, left).await;
-            if !hurry {
+            self.shorten(name, bytes, remaining).await;
+            if !unthrottled {
                 ticked.await;
             }
         }
     }
 
-    /// One step of a file.
-    async fn shorten(&self, name: FileName, bytes: u64, left: u64) {
+    /// Truncates a deleted file from `bytes` to `remaining`, or removes it if `remaining` is zero.
+    async fn shorten(&self, name: FileName, bytes: u64, remaining: u64) {
         let disk = &self.inner.disk;
-        let cut = async {
-            if left == 0 {
+        let result = async {
+            if remaining == 0 {
                 return disk.remove(&name).await;
             }
             let file = disk.open(&name, Open::Existing).await?;
-            disk.truncate(&file, left).await
+            disk.truncate(&file, remaining).await
         };
-        let cut = cut.await;
+        let result = result.await;
         let deleted_files = &mut self.inner.state.borrow_mut().segments.deleted_files;
-        match cut {
+        match result {
             Ok(()) => {
-                deleted_files.bytes -= bytes - left;
-                if left > 0 {
-                    deleted_files.files.push_front((name, left));
+                deleted_files.bytes -= bytes - remaining;
+                if remaining > 0 {
+                    deleted_files.files.push_front((name, remaining));
                 }
             }
             Err(error) if error.fault == DiskFault::NotFound => deleted_files.bytes -= bytes,
             Err(error) => {
-                // Others may go; the next start tries this one again.
-                tracing::warn!(core = self.inner.core.0, %error, "a deleted file's space was not given back");
+                // Continue with the other files. The next startup retries this one.
+                tracing::warn!(core = self.inner.core.0, %error, "failed to reclaim the space of a deleted file; will retry at the next startup");
                 deleted_files.bytes -= bytes;
             }
         }

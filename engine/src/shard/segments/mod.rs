@@ -1,18 +1,18 @@
-//! Segments: durable batches are copied here behind the acknowledgement, and leave when they are old.
+//! Segment files: batches are written to them after being acknowledged, and retention eventually deletes them.
 //!
-//! | file | decides |
+//! | module | responsibility |
 //! |---|---|
-//! | `state` | what the segments of a core wait for, and which files there are |
-//! | `schedule` | which partition is written next |
-//! | `writer` | writes it, rolls segments, flushes |
-//! | `open_files` | which files are open, and which closes for another |
-//! | `opening` | opens them |
-//! | `new_names` | which names are not durable yet |
-//! | `retention` | which segments are too old or too many |
-//! | `reuse` | which files of deleted segments are kept, and which new segment gets one |
-//! | `delete_records` | a client raises the log start (DeleteRecords) |
-//! | `deleted_files` | the deleted files whose bytes are still there |
-//! | `deletion` | deletes files: their names at once, their bytes slowly |
+//! | `state` | write queues and file bookkeeping |
+//! | `schedule` | choosing the next partition to write |
+//! | `writer` | writing and rolling segments |
+//! | `open_files` | the cache of open file handles |
+//! | `opening` | opening and flushing files within the descriptor limit |
+//! | `unsynced_dirs` | directories with entries that are not durable yet |
+//! | `retention` | time-based and size-based retention |
+//! | `reuse` | reusing deleted segment files for new segments |
+//! | `delete_records` | the DeleteRecords operation |
+//! | `deleted_files` | the queue of deleted files |
+//! | `deletion` | deleting files and gradually reclaiming their space |
 
 pub(super) mod delete_records;
 pub(super) mod deleted_files;

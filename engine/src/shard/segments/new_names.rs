@@ -1,16 +1,16 @@
-//! Names that are not durable yet, and making them so without a sync of the whole file system.
+//! Tracks new directory entries, so that they can be made durable without syncing the whole file system.
 
 use std::collections::BTreeSet;
 
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::io::{Disk, DiskFault, DiskResult, FileName};
 
-/// Where files were created or renamed since names were last made durable.
+/// The directories in which files were created or renamed since the last sync.
 #[derive(Default)]
 pub(super) struct NewNames {
-    /// In the directories of these, which may be new themselves.
+    /// Partitions whose directories have new entries. The directories themselves may also be new.
     pub(super) partitions: BTreeSet<PartitionKey>,
-    /// Somewhere else too: only a sync of the file system covers that.
+    /// An untracked directory changed too, so the whole file system must be synced.
     pub(super) anywhere: bool,
 }
 
@@ -19,16 +19,16 @@ impl NewNames {
         self.partitions.is_empty() && !self.anywhere
     }
 
-    /// Those that a failed flush had taken are new again.
+    /// Marks the directories of a failed sync as unsynced again.
     pub(super) fn put_back(&mut self, mut taken: NewNames) {
         self.partitions.append(&mut taken.partitions);
         self.anywhere |= taken.anywhere;
     }
 
-    /// Syncs the directories of the partitions and those above them, and the core's, from which reused files come.
+    /// Syncs the partition directories, their ancestors, and the core's directory, from which reused files are moved.
     ///
     /// # Errors
-    /// The disk's. A directory that was deleted meanwhile is none.
+    /// Returns any disk error, but ignores directories that have been deleted.
     pub(super) async fn sync_each<D: Disk>(&self, disk: &D, core: CoreId) -> DiskResult<()> {
         if self.partitions.is_empty() || planted(Bug::ForgetNewNames) {
             return Ok(());

@@ -1,13 +1,12 @@
-//! Which segment files are open, and which of them is closed to make room for another.
+//! An LRU cache of open segment and index files.
 //!
-//! | a handle | stays open |
+//! | handle | stays open |
 //! |---|---|
-//! | is held by an operation, or by pages that wait to be read ahead | until that ends |
-//! | has writes that no flush covers yet | until a flush of it succeeded |
-//! | is idle | while there is room; the ones used longest ago go first |
+//! | used by an operation or a pending read-ahead | until that completes |
+//! | with unflushed writes | until a flush succeeds |
+//! | idle | until evicted, least recently used first |
 //!
-//! A file that was closed is opened again by whoever needs it next. That can fail, and counts as a failure
-//! of the operation that it was opened for.
+//! An evicted file is reopened on demand. If that fails, the operation that needed the file fails.
 
 use std::rc::Rc;
 
@@ -17,22 +16,19 @@ use crate::base::{Offset, PartitionKey};
 use crate::log::names::SegmentFile;
 use crate::partition::segment_file::FileKey;
 
-/// Handles that have writes which no flush covers may be this share of all, one in two: then they are
-/// flushed, whether a checkpoint is due or not.
+/// A flush is due, even without a checkpoint, when unflushed files reach the cache's capacity divided by this.
 const UNFLUSHED_SHARE: usize = 2;
 
-/// Room is made for this share of all handles at a time, one in eight: to look for the oldest costs a look at
-/// each.
+/// Each eviction closes the cache's capacity divided by this, because finding the oldest handles takes a full scan.
 const CLOSED_SHARE: usize = 8;
 
-/// A file that is open.
 struct Open<F> {
     base: Offset,
     kind: SegmentFile,
     file: Rc<F>,
-    /// When it was used last: no two have the same.
+    /// The logical time of the last use, unique among all handles.
     used: u64,
-    /// It has writes that no flush covers.
+    /// The file has unflushed writes.
     unflushed: bool,
 }
 
@@ -49,29 +45,29 @@ pub(crate) struct Handles<F> {
     unflushed: usize,
     max: usize,
     uses: u64,
-    /// Files opened, and closed to make room, since the start.
+    /// The numbers of files opened and evicted since startup.
     pub(super) opened: u64,
     pub(super) closed: u64,
 }
 
 impl<F> Handles<F> {
-    /// At most `max` files, those in use aside.
+    /// Creates a cache for `max` files. Files that are in use may exceed the limit.
     pub(crate) fn new(max: usize) -> Self {
         let open = FxHashMap::default();
         Handles { open, count: 0, unflushed: 0, max: max.max(1), uses: 0, opened: 0, closed: 0 }
     }
 
-    /// Files that are open.
+    /// The number of open files.
     pub(crate) fn count(&self) -> usize {
         self.count
     }
 
-    /// Whether so many of them have writes that no flush covers that a flush is due.
+    /// Whether enough files have unflushed writes that a flush is due.
     pub(crate) fn wants_flush(&self) -> bool {
         self.unflushed >= (self.max / UNFLUSHED_SHARE).max(1)
     }
 
-    /// The file, if it is open; it counts as used now.
+    /// Returns the file if it is open, and marks it as recently used.
     pub(crate) fn get(&mut self, key: FileKey) -> Option<Rc<F>> {
         self.uses += 1;
         let uses = self.uses;
@@ -80,11 +76,11 @@ impl<F> Handles<F> {
         Some(Rc::clone(&open.file))
     }
 
-    /// Takes a file that was just opened. If another had opened it meanwhile, that one stays.
+    /// Caches a newly opened file. If another task opened it first, returns the existing handle instead.
     pub(crate) fn insert(&mut self, key: FileKey, file: F) -> Rc<F> {
         self.opened += 1;
-        if let Some(held) = self.get(key) {
-            return held;
+        if let Some(existing) = self.get(key) {
+            return existing;
         }
         self.make_room();
         let file = Rc::new(file);
@@ -92,26 +88,26 @@ impl<F> Handles<F> {
         file
     }
 
-    /// A write went to the file: it stays open until a flush covers it.
+    /// Records a write to the file, which keeps it open until it is flushed.
     pub(crate) fn wrote(&mut self, key: FileKey, file: &Rc<F>) {
         if self.get(key).is_none() {
-            // It was forgotten while it was written.
+            // The handle was removed from the cache during the write.
             self.add(key, Rc::clone(file));
         }
-        let open = self.find(key).expect("it was just added");
-        let more = !std::mem::replace(&mut open.unflushed, true);
-        self.unflushed += usize::from(more);
+        let open = self.find(key).expect("the handle was just added");
+        let was_flushed = !std::mem::replace(&mut open.unflushed, true);
+        self.unflushed += usize::from(was_flushed);
     }
 
-    /// A flush covers every write that went to the file.
+    /// Records that all writes to the file have been flushed.
     pub(crate) fn flushed(&mut self, key: FileKey) {
         let Some(open) = self.find(key) else { return };
-        let less = std::mem::take(&mut open.unflushed);
-        self.unflushed -= usize::from(less);
+        let was_unflushed = std::mem::take(&mut open.unflushed);
+        self.unflushed -= usize::from(was_unflushed);
     }
 
-    /// The files with writes that no flush covers, in no order, for the caller to flush: it says
-    /// [`Handles::wrote`] of each if that fails.
+    /// Returns the unflushed files in arbitrary order and marks them as flushed. The caller must flush them, and call
+    /// [`FileCache::mark_unflushed`] for each if that fails.
     pub(crate) fn take_unflushed(&mut self) -> Vec<(FileKey, Rc<F>)> {
         let mut taken = Vec::with_capacity(self.unflushed);
         for (&partition, files) in &mut self.open {
@@ -125,22 +121,22 @@ impl<F> Handles<F> {
         taken
     }
 
-    /// Forgets the files of a partition whose writes are flushed: others may have taken their names.
+    /// Drops a partition's handles that have no unflushed writes, because the files may have been replaced.
     pub(crate) fn forget_flushed(&mut self, partition: PartitionKey) {
         self.keep_of(partition, |open| open.unflushed);
     }
 
-    /// Forgets all files of a partition that is gone.
+    /// Drops all of a partition's handles.
     pub(crate) fn forget(&mut self, partition: PartitionKey) {
         self.keep_of(partition, |_| false);
     }
 
-    /// Closes every idle file: the process has no descriptors left.
+    /// Closes every idle file to free descriptors.
     pub(crate) fn close_idle(&mut self) {
         self.close(self.count);
     }
 
-    /// Makes room for one more.
+    /// Evicts idle files if the cache is full.
     pub(crate) fn make_room(&mut self) {
         if self.count >= self.max {
             let least = self.count + 1 - self.max;
@@ -148,7 +144,7 @@ impl<F> Handles<F> {
         }
     }
 
-    /// Closes so many of the idle files, those used longest ago.
+    /// Closes up to `wanted` idle files, least recently used first.
     fn close(&mut self, wanted: usize) {
         let all = self.open.values().flatten();
         let mut used: Vec<u64> = all.filter(|open| open.is_idle()).map(|open| open.used).collect();
@@ -208,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_used_longest_ago_makes_room_for_another() {
+    fn least_recently_used_file_is_evicted() {
         let mut handles = handles(3);
         (0..3).for_each(|i| drop(handles.insert(key(i), i)));
         handles.get(key(0));
@@ -219,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_use_is_never_closed_and_one_more_is_opened_all_the_same() {
+    fn files_in_use_stay_open_and_may_exceed_the_limit() {
         let mut handles = handles(2);
         let held: Vec<_> = (0..3).map(|i| handles.insert(key(i), i)).collect();
         assert_eq!(handles.count(), 3);
@@ -240,8 +236,8 @@ mod tests {
         let flushing = handles.take_unflushed();
         assert_eq!(flushing.len(), 1);
         (5..8).for_each(|i| drop(handles.insert(key(i), i)));
-        assert!(handles.get(key(0)).is_some(), "the flush holds it");
-        // It failed.
+        assert!(handles.get(key(0)).is_some(), "a file must stay open during its flush");
+        // Simulate a failed flush.
         flushing.iter().for_each(|(key, file)| handles.wrote(*key, file));
         drop(flushing);
         (8..12).for_each(|i| drop(handles.insert(key(i), i)));
@@ -253,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_not_counted_and_unflushed_writes_are_only_forgotten_with_their_partition() {
+    fn unflushed_handles_are_dropped_only_with_their_partition() {
         let mut handles = handles(8);
         let file = handles.insert(key(0), 0);
         handles.wrote(key(0), &file);
@@ -263,13 +259,13 @@ mod tests {
         handles.wrote(key(0), &file);
         handles.forget(key(0).partition);
         assert_eq!((handles.count(), handles.take_unflushed().len()), (0, 0));
-        // Its writer was still at it.
+        // A write that was already in flight completes.
         handles.wrote(key(0), &file);
         assert_eq!((handles.count(), handles.take_unflushed().len()), (1, 1));
     }
 
     #[test]
-    fn many_are_closed_at_once_when_there_are_many() {
+    fn large_cache_evicts_in_batches() {
         let mut handles = handles(80);
         (0..81).for_each(|i| drop(handles.insert(key(i), i)));
         assert_eq!((handles.count(), handles.closed), (71, 10));
@@ -278,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn two_who_open_a_file_at_once_share_the_first() {
+    fn concurrent_opens_share_the_first_handle() {
         let mut handles = handles(4);
         handles.insert(key(0), 1);
         assert_eq!(*handles.insert(key(0), 2), 1);

@@ -1,4 +1,4 @@
-//! Opening segment files within the number that may be open, and the flush that lets them be closed.
+//! Opens segment files within the descriptor limit, and flushes them so that they can be closed.
 
 use crate::base::{Site, buggify};
 use crate::io::{Disk, DiskFault, DiskResult, FileName, Open};
@@ -7,11 +7,11 @@ use crate::partition::hosted::Partition;
 use crate::partition::segment_file::{FileKey, Handle};
 use crate::shard::state::{Shard, State};
 
-/// Readers may hold half of all handles, and each holds up to four: two segments and their
-/// indexes.
+/// The descriptor budget per concurrent reader. Each holds up to four files (two segments and their indexes), and
+/// readers together may use half of the limit.
 const HANDLES_PER_READER: usize = 2 * 4;
 
-/// A reader of segments; the next may begin when it ends.
+/// A permit to open segment files for reading, released on drop.
 pub(crate) struct Reading<'a, D: Disk> {
     shard: &'a Shard<D>,
 }
@@ -25,7 +25,7 @@ impl<D: Disk> Drop for Reading<'_, D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Waits until another reader may open segments. Whoever reads begins once and holds nothing while it waits.
+    /// Waits for a permit to open segments. To avoid deadlock, the caller must not hold another permit or open files.
     pub(crate) async fn begin_reading(&self) -> Reading<'_, D> {
         let inner = &self.inner;
         let max = (inner.disk.files_max() / HANDLES_PER_READER).max(1);
@@ -39,33 +39,33 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A segment's file, opened for writes if it is not open. Where too many files have unflushed writes these
-    /// are flushed first.
+    /// Returns a segment or index file for writing, opening it if necessary. If too many files have unflushed writes,
+    /// they are flushed first.
     ///
     /// # Errors
-    /// The disk's: of the open, or of that flush.
+    /// Returns the disk error of the open or the flush.
     pub(crate) async fn file_to_write(&self, key: FileKey) -> DiskResult<Handle<D>> {
         if let Some(held) = self.inner.state.borrow_mut().segments.handles.get(key) {
             return Ok(held);
         }
-        let wants_flush = self.inner.state.borrow().segments.handles.wants_flush();
-        if wants_flush || buggify(Site::FlushWritten) {
+        let needs_flush = self.inner.state.borrow().segments.handles.wants_flush();
+        if needs_flush || buggify(Site::FlushWritten) {
             self.flush_written().await?;
         }
         let file = self.open_file(key, Open::OrCreate).await?;
         Ok(self.inner.state.borrow_mut().segments.handles.insert(key, file))
     }
 
-    /// Opens a segment's file. If the process has no descriptor left, what was written is flushed and every idle
-    /// file closed for it.
-    pub(crate) async fn open_file(&self, key: FileKey, how: Open) -> DiskResult<D::File> {
+    /// Opens a segment or index file. If the process is out of file descriptors, flushes, closes all idle files and
+    /// retries once.
+    pub(crate) async fn open_file(&self, key: FileKey, mode: Open) -> DiskResult<D::File> {
         let inner = &self.inner;
         let name = key.name();
         inner.state.borrow_mut().segments.handles.make_room();
         if buggify(Site::CloseIdle) {
             inner.state.borrow_mut().segments.handles.close_idle();
         }
-        match inner.disk.open(&name, how).await {
+        match inner.disk.open(&name, mode).await {
             Err(error) if error.fault == DiskFault::NoDescriptor => {
                 self.flush_written().await?;
                 let closed = {
@@ -74,20 +74,20 @@ impl<D: Disk> Shard<D> {
                     state.segments.handles.close_idle();
                     before - state.segments.handles.count()
                 };
-                tracing::warn!(core = inner.core.0, %error, closed, "no descriptor is left: idle files are closed");
-                // What closes them is on its way to the kernel.
+                tracing::warn!(core = inner.core.0, %error, closed, "out of file descriptors; closed idle segment files; consider raising the open-file limit");
+                // Files are closed asynchronously, so give the kernel time to release the descriptors.
                 inner.disk.pause().await;
-                inner.disk.open(&name, how).await
+                inner.disk.open(&name, mode).await
             }
             opened => opened,
         }
     }
 
-    /// Makes durable what was written to segments, and the names that changed. One at a time: of two flushes
-    /// of a file that are under way, one is told what failed and the other is not.
+    /// Flushes all segment writes and new directory entries. Calls are serialized, because the kernel reports a write
+    /// error to only one of two concurrent flushes of a file.
     ///
     /// # Errors
-    /// The flush failed: none of these files counts as flushed.
+    /// Returns the flush error. All the files then remain marked as unflushed.
     pub(crate) async fn flush_written(&self) -> DiskResult<()> {
         let inner = &self.inner;
         loop {
@@ -105,40 +105,40 @@ impl<D: Disk> Shard<D> {
 
     async fn flush_alone(&self) -> DiskResult<()> {
         let inner = &self.inner;
-        let (files, names, one_by_one) = {
+        let (files, dirs, one_by_one) = {
             let mut state = inner.state.borrow_mut();
             for partition in state.partitions.iter_mut().flatten() {
                 partition.segment.flushing = partition.segment.aligned;
             }
             let files = state.segments.handles.take_unflushed();
             state.segments.flushing_files = files.iter().map(|(key, _)| *key).collect();
-            let names = std::mem::take(&mut state.segments.new_names);
-            let spares = state.journal.plan_flush(files.len() + names.partitions.len(), inner.disk.now());
-            let one_by_one = !names.anywhere && (spares || buggify(Site::FlushEach));
-            (files, names, one_by_one)
+            let dirs = std::mem::take(&mut state.segments.new_names);
+            let is_cheaper = state.journal.plan_flush(files.len() + dirs.partitions.len(), inner.disk.now());
+            let one_by_one = !dirs.anywhere && (is_cheaper || buggify(Site::FlushEach));
+            (files, dirs, one_by_one)
         };
         let handles: Vec<D::File> = files.iter().map(|(_, file)| D::File::clone(file)).collect();
         let flushed = if one_by_one {
             let each = async {
                 inner.disk.flush_each(&handles).await?;
-                names.sync_each(&inner.disk, inner.core).await
+                dirs.sync_each(&inner.disk, inner.core).await
             };
             each.await
-        } else if names.is_empty() {
+        } else if dirs.is_empty() {
             inner.disk.flush_all(&handles).await
         } else {
             inner.disk.sync_all(&handles).await
         };
         drop(handles);
         let mut state = inner.state.borrow_mut();
-        // Whoever leaves a segment waits for it.
+        // Segment rolls wait until their file is no longer in this set.
         state.segments.flushing_files.clear();
         if let Err(error) = flushed {
-            state.segments.new_names.put_back(names);
+            state.segments.new_names.put_back(dirs);
             state.doubt(&files);
             return Err(error);
         }
-        // Another flush of it, for a roll or an extent, may have been told what failed in place of this one.
+        // A concurrent flush for a roll or an extent may have received the write error instead of this flush.
         for (key, file) in &files {
             if state.by_key(key.partition).is_some_and(|p| p.suspect) {
                 state.segments.handles.wrote(*key, file);
@@ -153,14 +153,14 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// A segment that a failed flush left in doubt.
+    /// A segment file whose contents are uncertain after a failed flush, if there is one.
     pub(crate) fn doubted(&self) -> Option<FileName> {
         let mut suspects = self.partitions.iter().flatten().filter(|p| p.suspect);
         suspects.next().map(|p| p.segment_file(SegmentFile::Log))
     }
 
-    /// The flush of these files failed, of which of them is not told: none counts as flushed, and what was
-    /// written to segments since the last good flush is written again.
+    /// Handles a failed flush of several files. The error does not identify the file, so all are marked unflushed, and
+    /// the segment data written since the last successful flush is scheduled for rewriting.
     fn doubt(&mut self, files: &[(FileKey, Handle<D>)]) {
         for (key, file) in files {
             let Some(slot) = self.slot(key.partition) else { continue };

@@ -1,4 +1,4 @@
-//! Retention and the end of segments: what is old leaves the names at once and the disk slowly.
+//! Retention: advances the log start offset and deletes expired segments.
 
 use crate::base::{Bug, Now, Offset, PartitionKey, Site, WallMs, buggify, planted};
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
@@ -25,7 +25,7 @@ impl<D: Disk> Shard<D> {
             }
             if let Err(error) = self.retain(key, now).await {
                 self.is_out_of_space(&error);
-                tracing::warn!(partition = %key, %error, "retention stopped for this partition");
+                tracing::warn!(partition = %key, %error, "failed to apply retention to the partition; will retry at the next retention check");
             }
         }
     }
@@ -34,15 +34,15 @@ impl<D: Disk> Shard<D> {
         if self.inner.state.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower()) {
             return Ok(());
         }
-        // While compaction is at work the next round looks again.
+        // If compaction holds the lock, skip the partition until the next pass.
         let Some(slot) = self.tend(key) else { return Ok(()) };
         let retained = self.retain_tended(key, now).await;
         self.stop_tending(slot);
         retained
     }
 
-    /// Keeps others from a partition's closed segments. `None` if somebody is at work on them, or was stopped while
-    /// they changed their names (only the next start knows then which of them count), or it is gone.
+    /// Tries to lock a partition's closed segments, and returns its slot. Returns `None` if the partition is not
+    /// hosted, is already locked, or has an interrupted segment swap, which only recovery can resolve.
     pub(crate) fn tend(&self, key: PartitionKey) -> Option<u32> {
         let mut state = self.inner.state.borrow_mut();
         let slot = state.slot(key)?;
@@ -54,7 +54,7 @@ impl<D: Disk> Shard<D> {
         free.then_some(slot)
     }
 
-    /// Lets others at a partition's closed segments again.
+    /// Releases the lock on a partition's closed segments.
     pub(crate) fn stop_tending(&self, slot: u32) {
         let mut state = self.inner.state.borrow_mut();
         match state.partition(slot) {
@@ -67,26 +67,26 @@ impl<D: Disk> Shard<D> {
 
     async fn retain_tended(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
         self.sweep(key).await?;
-        let believed = self.believed_time(now);
+        let trusted_time = self.believed_time(now);
         let (slot, plan) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(slot) = state.slot(key) else { return Ok(()) };
             let Some(partition) = state.partition(slot) else { return Ok(()) };
             let idle_ms = self.inner.producer_expiration_ms.get();
             let idle_ms = if planted(Bug::ExpireProducersTooSoon) { 0 } else { idle_ms };
-            partition.producers.expire(believed, idle_ms);
+            partition.producers.expire(trusted_time, idle_ms);
             let limits = RetentionLimits::from(&*partition.settings);
-            let (start, visible) = (partition.ends.log_start(), partition.ends.high_watermark());
+            let (start, high_watermark) = (partition.ends.log_start(), partition.ends.high_watermark());
             let fast_ms = if planted(Bug::RetainByFastClock) { 7_200_000 } else { 0 };
-            let (time, mut limits) = (WallMs(believed.0 + fast_ms), limits);
+            let (time, mut limits) = (WallMs(trusted_time.0 + fast_ms), limits);
             if planted(Bug::RetainTooLittle) {
                 limits.bytes = limits.bytes.map(|bytes| bytes / 4);
             }
-            let of = |segments| retention::plan(segments, start, visible, time, limits);
-            match of(&partition.written) {
+            let plan_for = |segments| retention::plan(segments, start, high_watermark, time, limits);
+            match plan_for(&partition.written) {
                 Some(plan) => (slot, plan),
                 None => {
-                    if of(&partition.head).is_some() {
+                    if plan_for(&partition.head).is_some() {
                         self.write_soon(&mut state, slot);
                     }
                     return Ok(());
@@ -102,9 +102,8 @@ impl<D: Disk> Shard<D> {
         self.drop_segments(slot, key, plan.log_start).await
     }
 
-    /// Once per partition: removes files of segments below the first one, which a crash between a
-    /// raised log start and their removal left behind, what a failed disk kept compaction from removing, and what came
-    /// of a leader's segment and was not adopted.
+    /// Removes a partition's orphaned files, unless that has already been done: segments below the first one that a
+    /// crash left behind, temporary files that compaction failed to remove, and abandoned segment copies.
     async fn sweep(&self, key: PartitionKey) -> DiskResult<()> {
         let first = {
             let mut state = self.inner.state.borrow_mut();
@@ -117,8 +116,8 @@ impl<D: Disk> Shard<D> {
         };
         for entry in self.inner.disk.list(&FileName::partition_dir(key)).await? {
             let name = entry.name.base();
-            let is_void = name.ends_with(COPIED_SUFFIX) && !self.is_copying(key);
-            let temporary = is_void || name.ends_with(CLEANED_SUFFIX) || name.ends_with(DELETED_SUFFIX);
+            let is_abandoned = name.ends_with(COPIED_SUFFIX) && !self.is_copying(key);
+            let temporary = is_abandoned || name.ends_with(CLEANED_SUFFIX) || name.ends_with(DELETED_SUFFIX);
             if temporary || SegmentFile::parse(name).is_some_and(|(base, _)| base < first) {
                 self.delete_file(&entry.name, entry.len).await?;
             }
@@ -126,8 +125,8 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Rolls an active segment that is old as a whole. False if it was appended to meanwhile: the
-    /// next round looks again.
+    /// Rolls an active segment whose records have all expired. Returns false if the partition has pending writes; the
+    /// next retention pass tries again.
     async fn leave_active(&self, slot: u32, now: Now) -> DiskResult<bool> {
         {
             let mut state = self.inner.state.borrow_mut();
@@ -153,8 +152,8 @@ impl<D: Disk> Shard<D> {
         finished.map(|()| true)
     }
 
-    /// What is old but only in the journal is brought to its segment: the next round finds it there. Without
-    /// this a partition that is too quiet to be written would keep its records for ever.
+    /// Schedules a partition's journaled batches to be written to segments, where the next retention pass can see them.
+    /// Otherwise a partition with too little traffic to trigger a write would keep its records forever.
     pub(crate) fn write_soon(&self, state: &mut State<D>, slot: u32) {
         if state.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
             state.mark_ripe(slot);
@@ -162,7 +161,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Makes a higher log start durable. False if the shard failed first.
+    /// Durably advances the log start offset. Returns false if the shard is offline or the partition was removed.
     pub(crate) async fn raise_log_start(&self, slot: u32, log_start: Offset) -> bool {
         loop {
             if self.inner.is_offline() {
@@ -188,7 +187,7 @@ impl<D: Disk> Shard<D> {
         let dropped = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(()) };
-            // A segment goes if the next one begins at or below the log start.
+            // A segment is deleted if the next one starts at or below the log start offset.
             let first = partition.written.find(below).map_or(below, |s| s.base);
             let dropped = partition.written.drop_before(first);
             partition.head.drop_before(first);
@@ -207,8 +206,8 @@ impl<D: Disk> Shard<D> {
             if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
                 kept |= self.retire(&log, entry.len).await?;
             }
-            let small = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
-            for file in small {
+            let auxiliary = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
+            for file in auxiliary {
                 self.inner.disk.remove(&dir.join(file.name(segment.base))).await?;
             }
         }
@@ -220,8 +219,8 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> State<D> {
-    /// Puts the new log start into the open frame. `None` if the partition is gone, `Err` if there is no
-    /// room now.
+    /// Adds a new log start offset to the open frame. Returns `None` if the partition was removed, and `Err` if the
+    /// caller must wait and retry.
     pub(crate) fn push_log_start(
         &mut self,
         slot: u32,
@@ -248,8 +247,8 @@ impl<D: Disk> State<D> {
         Some(pushed.map(|()| Ticket(self.sequence)).map_err(|_| ()))
     }
 
-    /// Remembers a file of which an operation has no answer: it may be carried out at any time. Where nobody ever
-    /// gives the file another meaning that does no harm.
+    /// Records the file of a timed-out operation, which may still complete at any time. That is harmless as long as the
+    /// file is never reused for other data.
     pub(crate) fn note_unanswered(&mut self, error: &DiskError) {
         if error.fault == DiskFault::Timeout && error.op != DiskOp::Flush {
             self.segments.unanswered.insert(error.file.clone());
@@ -257,8 +256,8 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// Asks for another try of partitions whose segments failed. One with nothing left to write
-    /// (an index failed) is tried by its next append.
+    /// Schedules a retry for partitions whose segment writes failed. A partition with nothing left to write, as after
+    /// an index failure, goes back online and retries with its next append.
     pub(crate) fn retry_offline(&mut self) {
         if !std::mem::take(&mut self.segments.any_offline) {
             return;

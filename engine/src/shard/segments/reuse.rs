@@ -1,14 +1,15 @@
-//! Files of segments that are gone serve new segments: blocks that were written before take appends without converting
-//! extents, and large shares without a flush of their own.
+//! Reuses the files of deleted segments for new segments. Overwriting existing blocks avoids converting unwritten file
+//! system extents, and lets large batches go directly to the segment without a separate flush.
 //!
-//! | a file that is given back by | is kept | goes to |
-//! |---|---|---|
-//! | retention, DeleteRecords | as `free-<number>`, through restarts | any partition |
-//! | compaction, a deleted topic | as `dead-<number>` and for `file.delete.delay.ms`, a minute at most, while another partition would gain by it: whoever deletes wants the space, or the bytes gone | such a one |
+//! - A file freed by retention or DeleteRecords is kept as `free-<number>`, also across restarts. Any partition may
+//!   reuse it.
+//! - A file freed by compaction or topic deletion is kept as `dead-<number>`, and only for partitions that benefit from
+//!   reuse. It expires after `file.delete.delay.ms` or one minute, whichever is shorter, because the user expects the
+//!   space to be freed or the data to be gone.
 //!
-//! What a file held stays behind the end of its new segment until that is closed.
+//! The old contents remain after the end of the new segment until that segment is closed.
 //!
-//! A file with a write under way is never used again: the write would land in what another partition has there.
+//! A file with a write in flight is never reused, because the write could corrupt another partition's data.
 
 use std::time::Duration;
 
@@ -19,21 +20,21 @@ use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::partition::segment_file::FileKey;
 use crate::shard::state::Shard;
 
-/// Segment files kept for reuse per core, where its partitions are no more than these …
+/// A core keeps up to this many segment files for reuse, or one per partition if that is more.
 const FREE_SEGMENTS: usize = 4;
 
-/// … and the part of the free space, one in so many, that those of all cores together may take.
+/// The files that all cores keep for reuse may total at most the free disk space divided by this.
 const FREE_SEGMENTS_PART: u64 = 8;
 
-/// As long as Kafka keeps a deleted file by default (`file.delete.delay.ms`).
+/// The longest time a `dead-` file is kept for reuse. It matches Kafka's default `file.delete.delay.ms`.
 const OFFERED_FOR_MAX: Duration = Duration::from_secs(60);
 
 impl<D: Disk> Shard<D> {
-    /// Takes a segment's file out of its partition: into the free pool, or away. Whether it is kept, under a
-    /// name that is yet to be made durable.
+    /// Moves an expired segment file to the free pool, or deletes it. Returns true if it was kept, in which case the
+    /// caller must sync the core's directory.
     pub(super) async fn retire(&self, name: &FileName, bytes: u64) -> DiskResult<bool> {
-        let is_unanswered = self.inner.state.borrow_mut().segments.unanswered.remove(name);
-        if is_unanswered || !self.has_room_to_keep(bytes) {
+        let timed_out = self.inner.state.borrow_mut().segments.unanswered.remove(name);
+        if timed_out || !self.has_room_to_keep(bytes) {
             self.delete_file(name, bytes).await?;
             return Ok(false);
         }
@@ -47,47 +48,50 @@ impl<D: Disk> Shard<D> {
         Ok(true)
     }
 
-    /// How long the segments that a partition gives back may wait for another. Zero for one that is not hosted.
-    pub(crate) fn offer_time(&self, of: PartitionKey) -> Duration {
+    /// How long a partition's deleted segment files may be kept for reuse. Zero if the partition is not hosted.
+    pub(crate) fn offer_time(&self, owner: PartitionKey) -> Duration {
         let state = self.inner.state.borrow();
-        // Who sets that has promised somebody when a record is gone.
-        let partition = state.by_key(of).filter(|p| p.settings.max_compaction_lag_ms == u64::MAX);
+        // `max.compaction.lag.ms` is a deadline for erasing records, so such a topic's files are never kept.
+        let partition = state.by_key(owner).filter(|p| p.settings.max_compaction_lag_ms == u64::MAX);
         Duration::from_millis(partition.map_or(0, |p| p.settings.file_delete_delay_ms)).min(OFFERED_FOR_MAX)
     }
 
-    /// As [`Shard::delete_file`] for a file of a partition that was compacted or deleted. A segment is offered to others first, for `time`.
+    /// Like [`Shard::delete_file`], for a file of a compacted or deleted partition. A `.log` file may first be kept for
+    /// reuse for up to `time`.
     pub(crate) async fn offer_file(
         &self,
-        of: PartitionKey,
+        owner: PartitionKey,
         name: &FileName,
         bytes: u64,
         time: Duration,
     ) -> DiskResult<()> {
-        let is_offered = || !time.is_zero() && self.has_taker(of) && self.has_room_to_keep(bytes);
+        let should_keep = || !time.is_zero() && self.has_taker(owner) && self.has_room_to_keep(bytes);
         let base = match SegmentFile::parse(name.base().trim_end_matches(DELETED_SUFFIX)) {
-            Some((base, SegmentFile::Log)) if is_offered() => base,
+            Some((base, SegmentFile::Log)) if should_keep() => base,
             _ => return self.delete_file(name, bytes).await,
         };
         let disk = &self.inner.disk;
         let Some(dead) = self.take_name(name).await? else { return Ok(()) };
-        // A start deletes what it finds under the old name: that must not come back once the file is another one's.
-        for dir in [FileName::core_dir(self.inner.core), FileName::partition_dir(of)] {
+        // Make the rename durable before reuse. If the old name reappeared after a crash, recovery would delete a file
+        // that belongs to another segment.
+        for dir in [FileName::core_dir(self.inner.core), FileName::partition_dir(owner)] {
             disk.sync_dir(&dir).await.inspect_err(|_| self.give_back(dead.clone(), bytes))?;
         }
-        let (behind, until) = (self.last_ticket().0, self.inner.now.get().mono.after(time));
-        let offer = Offer { name: dead, bytes, base, behind, until };
-        self.inner.state.borrow_mut().segments.deleted_files.offer(offer);
+        let (last_frame, expires_at) = (self.last_ticket().0, self.inner.now.get().mono.after(time));
+        let candidate = Offer { name: dead, bytes, base, behind: last_frame, until: expires_at };
+        self.inner.state.borrow_mut().segments.deleted_files.offer(candidate);
         Ok(())
     }
 
-    fn has_taker(&self, of: PartitionKey) -> bool {
+    fn has_taker(&self, owner: PartitionKey) -> bool {
         let state = self.inner.state.borrow();
-        let taker = state
+        let beneficiary = state
             .segments
             .taker
-            .filter(|taker| state.by_key(*taker).is_some() && !state.segments.any_unanswered);
-        // The other partitions of a deleted topic go too.
-        taker.is_some_and(|taker| state.by_key(of).is_some() || taker.topic != of.topic)
+            .filter(|beneficiary| state.by_key(*beneficiary).is_some() && !state.segments.any_unanswered);
+        // A partition of the same deleted topic does not count, because it is about to be deleted too.
+        beneficiary
+            .is_some_and(|beneficiary| state.by_key(owner).is_some() || beneficiary.topic != owner.topic)
     }
 
     fn has_room_to_keep(&self, bytes: u64) -> bool {
@@ -99,7 +103,7 @@ impl<D: Disk> Shard<D> {
             && !state.health.is_tight_of_space()
     }
 
-    /// Gives a new segment a file that was kept, if there is one and it has none yet. Whether it did.
+    /// Renames a reusable file into place for a new segment that has no file yet. Returns whether a file was reused.
     pub(super) async fn reuse_segment(&self, key: FileKey) -> DiskResult<bool> {
         if buggify(Site::FreePoolEmpty) || self.inner.state.borrow().segments.reusable().0 == 0 {
             return Ok(false);
@@ -109,9 +113,9 @@ impl<D: Disk> Shard<D> {
             return Ok(false);
         }
         let Some((kept, bytes)) = self.take_kept(key) else { return Ok(false) };
-        // One without an answer may still be carried out, when the next try has made the segment.
+        // Never replace the target: a timed-out rename may complete after a retry has created the segment.
         let renamed = disk.rename_to_new(&kept, &name).await;
-        // So that file is left for the next start: it might be cut under its new name.
+        // After a timeout, leave the file until the next startup. Truncating it could hit the renamed file.
         if renamed.as_ref().is_err_and(|error| error.fault != DiskFault::Timeout) {
             self.give_back(kept, bytes);
         }
@@ -120,30 +124,30 @@ impl<D: Disk> Shard<D> {
 
     fn take_kept(&self, key: FileKey) -> Option<(FileName, u64)> {
         let mut state = self.inner.state.borrow_mut();
-        let gains = state.by_key(key.partition)?.gains_by_reuse(&self.inner.settings);
+        let benefits = state.by_key(key.partition)?.gains_by_reuse(&self.inner.settings);
         let segments = &mut state.segments;
-        // Their names have changed since any write to them, so nobody knows which has one without an answer.
-        if gains
+        // Timeouts are tracked by file name and the candidates have been renamed, so any timeout rules them all out.
+        if benefits
             && !segments.any_unanswered
-            && let Some(offer) = segments.deleted_files.take_offer(key.base, self.durable().0)
+            && let Some(candidate) = segments.deleted_files.take_offer(key.base, self.durable().0)
         {
-            return Some(offer);
+            return Some(candidate);
         }
         segments.take_free()
     }
 
-    /// Deletes the files that were offered until `now`.
+    /// Queues the reuse candidates that have expired by `now` for deletion.
     pub(crate) fn end_offers(&self, now: Instant) {
         let next = || {
             let mut state = self.inner.state.borrow_mut();
-            state.segments.deleted_files.offers.pop_front_if(|offer| offer.until <= now)
+            state.segments.deleted_files.offers.pop_front_if(|candidate| candidate.until <= now)
         };
         while let Some(Offer { name, bytes, .. }) = next() {
             self.give_back(name, bytes);
         }
     }
 
-    /// Segments kept for reuse are worth less than space.
+    /// Queues all files kept for reuse for deletion, to free disk space.
     pub(crate) fn drop_free_segments(&self) {
         self.end_offers(Instant(u64::MAX));
         loop {

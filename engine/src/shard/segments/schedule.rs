@@ -1,46 +1,48 @@
-//! Which partition a lane writes next.
+//! Chooses the partition that a segment worker writes next.
 //!
-//! Forced ones first (a checkpoint waits for them), then those with a whole transfer to write, and
-//! when too much is acknowledged but not in its segment, those that have waited longest.
+//! *Forced* partitions, which a checkpoint is waiting for, come first. Next are *due* partitions, which have a full I/O
+//! transfer to write or were scheduled explicitly. Other *dirty* partitions are written, oldest first, only when too
+//! much acknowledged data is not yet in segments.
 
 use crate::base::{PartitionKey, Site, buggify};
 use crate::io::{Disk, IO_BYTES_MAX};
 use crate::shard::state::State;
 
-/// A partition with this much unwritten is written at once: the transfer is as large as they get.
+/// A partition with this many unwritten bytes is written immediately, since waiting cannot make the transfer larger.
 const RIPE_BYTES: usize = IO_BYTES_MAX;
 
-/// With more partitions than this in line for the writer, a frame that leaves early is not worth the memory
-/// that it holds until the last of its partitions is written …
+/// With more dirty partitions than this, sealing a frame early is not worth the memory that the frame pins until all
+/// its partitions are written.
 const SPREAD_ABOVE: usize = 32;
 
-/// … so the open one then waits until it is this many times as large.
+/// The factor by which the early-seal threshold grows above [`MANY_DIRTY_PARTITIONS`].
 const SPREAD_TIMES: usize = 2;
 
 impl<D: Disk> State<D> {
-    /// Bytes from which the open frame leaves while another is in flight; `least` with few partitions.
-    pub(crate) fn early_bytes(&self, least: usize) -> usize {
-        if self.segments.dirty.len() > SPREAD_ABOVE { least * SPREAD_TIMES } else { least }
+    /// The size at which the open frame is sealed while another is in flight. With few dirty partitions it is
+    /// `minimum`.
+    pub(crate) fn early_bytes(&self, minimum: usize) -> usize {
+        if self.segments.dirty.len() > SPREAD_ABOVE { minimum * SPREAD_TIMES } else { minimum }
     }
 
-    /// A durable batch arrived in this partition.
+    /// Queues a partition that has a new durable batch for the segment writer.
     pub(crate) fn mark_dirty(&mut self, slot: u32) {
         let Some(partition) = self.partition(slot) else { return };
         let enough = partition.tail.unwritten_bytes() >= RIPE_BYTES || buggify(Site::WriteAtOnce);
-        let ripe = enough && !partition.ripe;
+        let becomes_due = enough && !partition.ripe;
         let dirty = !partition.dirty;
         partition.dirty = true;
-        partition.ripe |= ripe;
+        partition.ripe |= becomes_due;
         if dirty {
             self.segments.dirty.push_back(slot);
-            assert!(self.segments.dirty.len() <= self.partitions.len(), "a partition stands in line once");
+            assert!(self.segments.dirty.len() <= self.partitions.len(), "duplicate entry in the dirty queue");
         }
-        if ripe {
+        if becomes_due {
             self.segments.ripe.push_back(slot);
         }
     }
 
-    /// Asks for a partition to be written soon.
+    /// Schedules a partition to be written, however little unwritten data it has.
     pub(crate) fn mark_ripe(&mut self, slot: u32) {
         let Some(partition) = self.partition(slot) else { return };
         if !partition.ripe {
@@ -49,19 +51,19 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// Whether a lane would find something to write.
+    /// Whether there is work for a segment worker.
     pub(crate) fn has_writes(&self, disk: &D) -> bool {
         !self.segments.forced.is_empty() || !self.segments.ripe.is_empty() || self.above_write_behind(disk)
     }
 
-    /// Acknowledged bytes may lag behind their segments by half of the pool.
+    /// Whether the acknowledged data not yet written to segments exceeds half of the buffer pool.
     pub(crate) fn above_write_behind(&self, disk: &D) -> bool {
         self.tails.unwritten() > disk.pool_size() / 2
     }
 
     pub(crate) fn next_write(&mut self, disk: &D) -> Option<u32> {
         loop {
-            let (slot, in_line) =
+            let (slot, stays_queued) =
                 match self.segments.forced.pop_front().or_else(|| self.segments.ripe.pop_front()) {
                     Some(slot) => (slot, true),
                     None if self.above_write_behind(disk) => (self.segments.dirty.pop_front()?, false),
@@ -69,8 +71,8 @@ impl<D: Disk> State<D> {
                 };
             let Some(partition) = self.partition(slot) else { continue };
             partition.ripe = false;
-            // One that is ripe or forced keeps its place in the line of those that wait longest.
-            partition.dirty &= in_line;
+            // A partition taken from the due or forced queue keeps its place in the dirty queue.
+            partition.dirty &= stays_queued;
             if partition.writing || (partition.tail.unwritten_bytes() == 0 && !partition.suspect) {
                 continue;
             }
@@ -79,14 +81,14 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// Whether the lane that has this partition should go on with it.
+    /// Whether the worker that holds this partition should continue writing it.
     pub(crate) fn wants_more(&self, slot: u32) -> bool {
         let Some(Some(partition)) = self.partitions.get(slot as usize) else { return false };
         partition.tail.unwritten_bytes() >= RIPE_BYTES
             || partition.tail.oldest_unwritten().is_some_and(|oldest| oldest <= self.segments.force_below)
     }
 
-    /// A lane lets a partition go.
+    /// Releases a partition's write lock, and requeues the partition if it has unwritten data.
     pub(crate) fn release(&mut self, slot: u32) {
         let force_below = self.segments.force_below;
         let Some(partition) = self.partition(slot) else {
@@ -107,14 +109,14 @@ impl<D: Disk> State<D> {
         }
     }
 
-    /// One of those that hold a deleted partition lets it go.
+    /// Releases one lock on a partition that was removed while locked.
     pub(crate) fn abandon_less(&mut self, slot: u32) {
         if let Some(at) = self.segments.abandoned.iter().position(|abandoned| *abandoned == slot) {
             self.segments.abandoned.swap_remove(at);
         }
     }
 
-    /// The key of a slot that is still hosted.
+    /// The key of the partition in `slot`, if it is still hosted.
     pub(crate) fn key_of(&self, slot: u32) -> Option<PartitionKey> {
         self.partitions.get(slot as usize)?.as_deref().map(|p| p.key)
     }

@@ -1,4 +1,4 @@
-//! What the segments of a core wait for, and which files there are.
+//! The in-memory state of a core's segment writer.
 
 use crate::base::PartitionKey;
 use crate::io::Disk;
@@ -12,38 +12,39 @@ use crate::shard::segments::open_files::Handles;
 use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 
-/// What the segments of a core wait for, and which files there are.
+/// The write queues and file bookkeeping for a core's segments.
 pub(crate) struct SegmentsState<D: Disk> {
     pub(super) dirty: VecDeque<u32>,
     pub(super) ripe: VecDeque<u32>,
-    /// Partitions that a checkpoint waits for, which holds every frame up to `force_below`.
+    /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
     pub(super) forced: VecDeque<u32>,
     pub(super) force_below: u64,
     /// Segment and index files that are open.
     pub(super) handles: Handles<D::File>,
-    /// Those that are being flushed.
+    /// The files that are currently being flushed.
     pub(super) flushing_files: FxHashSet<FileKey>,
     pub(super) new_names: NewNames,
-    /// Segment files whose blocks were written before, for reuse, and their bytes.
+    /// The names and sizes of the segment files kept for reuse.
     pub(super) free_segments: Vec<(FileName, u64)>,
-    /// All their bytes.
+    /// The total size of `free_segments`.
     pub(super) free_bytes: u64,
     pub(super) next_free: u64,
-    /// Segment files of which an operation has no answer.
+    /// Segment files with a timed-out operation that may still complete.
     pub(crate) unanswered: FxHashSet<FileName>,
-    /// There was such an operation since the start.
+    /// An operation on a segment file has timed out since startup.
     pub(super) any_unanswered: bool,
-    /// The partition that last appended so much at a time that it would gain by a used file.
+    /// The most recent partition whose appends were large enough to benefit from a reused file.
     pub(crate) taker: Option<PartitionKey>,
-    /// Deleted files whose space is not given back yet.
+    /// Deleted files whose space has not been reclaimed yet.
     pub(super) deleted_files: DeletedFiles,
-    /// The last failure of a segment.
+    /// The most recent segment I/O error.
     pub(super) error: Option<DiskError>,
-    /// A partition may be offline because a file of it failed: else nobody looks for one.
+    /// Some partition may be offline after a file error. While false, the scan for such partitions is skipped.
     pub(super) any_offline: bool,
-    /// A failed flush has dropped something of a partition: else a checkpoint, which asks behind each write, looks for none.
+    /// A failed flush has lost segment data of some partition. While false, a waiting checkpoint skips the scan that it
+    /// would otherwise repeat after every write.
     pub(crate) any_dropped: bool,
-    /// Slots of deleted partitions that a lane, retention or compaction still holds, once for each.
+    /// The slots of removed partitions still locked by a segment worker, retention or compaction, once per lock.
     pub(super) abandoned: Vec<u32>,
 }
 
@@ -71,48 +72,47 @@ impl<D: Disk> SegmentsState<D> {
         }
     }
 
-    /// A start begins: no file is open, and at most `files_max` will be, those in use aside.
+    /// Replaces the file cache with an empty one for `files_max` files.
     pub(crate) fn begin(&mut self, files_max: usize) {
         self.handles = Handles::new(files_max);
     }
 
-    /// A segment's file, if it is open; it counts as used now.
+    /// Returns the file if it is open, and marks it as recently used.
     pub(crate) fn file(&mut self, key: FileKey) -> Option<Handle<D>> {
         self.handles.get(key)
     }
 
-    /// Takes a file that was just opened. If another had opened it meanwhile, that one stays.
+    /// Caches a newly opened file. If another task opened it first, returns the existing handle instead.
     pub(crate) fn opened(&mut self, key: FileKey, file: D::File) -> Handle<D> {
         self.handles.insert(key, file)
     }
 
-    /// A write went to the file: it stays open until a flush covers it.
+    /// Records a write to the file, which keeps it open until it is flushed.
     pub(crate) fn wrote(&mut self, key: FileKey, file: &Handle<D>) {
         self.handles.wrote(key, file);
     }
 
-    /// Closes every file that nobody uses.
+    /// Closes every idle file.
     pub(crate) fn close_idle(&mut self) {
         self.handles.close_idle();
     }
 
-    /// Forgets the files of a partition whose writes are flushed: others may have taken their names.
+    /// Drops a partition's handles that have no unflushed writes, because the files may have been replaced.
     pub(crate) fn forget_flushed(&mut self, partition: PartitionKey) {
         self.handles.forget_flushed(partition);
     }
 
-    /// Forgets all files of a partition: its log was cut, and others get these names.
+    /// Drops all of a partition's handles. After truncation, new files may take the same names.
     pub(crate) fn forget_all(&mut self, partition: PartitionKey) {
         self.handles.forget(partition);
     }
 
-    /// A file of the core's directory that an earlier life left; whether it is a deleted one, whose bytes are given
-    /// back now.
+    /// Queues a file found at startup if its name marks it as deleted. Returns whether it was queued.
     pub(crate) fn find_deleted(&mut self, name: &FileName, bytes: u64) -> bool {
         self.deleted_files.find(name, bytes)
     }
 
-    /// Counts what there is.
+    /// Fills in the file-related fields of `stats`.
     pub(crate) fn count(&self, stats: &mut ShardStats) {
         stats.files_open = self.handles.count() as u64;
         stats.files_opened = self.handles.opened;
@@ -121,50 +121,50 @@ impl<D: Disk> SegmentsState<D> {
         stats.reusable_bytes = self.reusable().1;
     }
 
-    /// Files that are kept for new segments, and their bytes.
+    /// The number and total size of the files kept for reuse.
     pub(super) fn reusable(&self) -> (usize, u64) {
-        let offers = &self.deleted_files.offers;
-        let offered: u64 = offers.iter().map(|offer| offer.bytes).sum();
-        (self.free_segments.len() + offers.len(), self.free_bytes + offered)
+        let candidates = &self.deleted_files.offers;
+        let candidate_bytes: u64 = candidates.iter().map(|candidate| candidate.bytes).sum();
+        (self.free_segments.len() + candidates.len(), self.free_bytes + candidate_bytes)
     }
 
-    /// A file was created or renamed, wherever.
+    /// Makes the next flush sync the whole file system, after a file was created or renamed in an untracked directory.
     pub(crate) fn note_name(&mut self) {
         self.new_names.anywhere = true;
     }
 
-    /// The last failure of a segment.
+    /// The most recent segment I/O error.
     pub(crate) fn error(&self) -> Option<DiskError> {
         self.error.clone()
     }
 
-    /// Partitions with something that is in no segment yet.
+    /// The number of partitions in the dirty queue.
     pub(crate) fn waiting(&self) -> usize {
         self.dirty.len()
     }
 
-    /// These partitions are written next, up to the frame `included` at least. Never lowered: whoever waits for a later frame
-    /// would wait for ever.
+    /// Schedules these partitions to be written first, at least up to frame `included`. The target is never lowered,
+    /// because a task waiting for a later frame would then wait forever.
     pub(crate) fn force(&mut self, included: u64, slots: impl IntoIterator<Item = u32>) {
         self.force_below = self.force_below.max(included);
         self.forced.extend(slots);
     }
 
-    /// A file of so many bytes that segments may use again, and its number.
+    /// Adds the file `free-<number>` to the pool of reusable segment files.
     pub(crate) fn add_free(&mut self, name: FileName, bytes: u64, number: u64) {
         self.next_free = self.next_free.max(number);
         self.free_bytes += bytes;
         self.free_segments.push((name, bytes));
     }
 
-    /// Takes one of them.
+    /// Takes a file from the pool of reusable segment files, and returns its name and size.
     pub(crate) fn take_free(&mut self) -> Option<(FileName, u64)> {
         let free = self.free_segments.pop()?;
         self.free_bytes -= free.1;
         Some(free)
     }
 
-    /// A partition is deleted, which so many still hold.
+    /// Drops the bookkeeping of a removed partition on which `holders` locks are still held.
     pub(crate) fn abandon(&mut self, key: PartitionKey, slot: u32, holders: usize) {
         self.dirty.retain(|waiting| *waiting != slot);
         self.handles.forget(key);
@@ -173,7 +173,7 @@ impl<D: Disk> SegmentsState<D> {
         self.abandoned.extend(std::iter::repeat_n(slot, holders));
     }
 
-    /// Whether anybody still holds a deleted partition.
+    /// Whether a task still holds a lock on the removed partition in `slot`.
     pub(crate) fn is_held(&self, slot: u32) -> bool {
         self.abandoned.contains(&slot)
     }

@@ -1,9 +1,8 @@
-//! The writer: copies durable batches from memory into their segments, behind the acknowledgement.
+//! The segment writer: copies acknowledged batches from memory to their segment files.
 //!
-//! Several lanes write several partitions at a time, each partition in one lane. Only full blocks
-//! are written while a segment grows; what does not fill a block is the partition's open block. A
-//! block that a checkpoint counts on is therefore never rewritten: the checkpoint holds the open
-//! block itself, and the journal what came after.
+//! Several workers run concurrently, each on a different partition. Only full blocks are written to an active segment;
+//! the remainder stays in memory as the partition's open block. A block that a checkpoint depends on is therefore never
+//! rewritten: the checkpoint stores the open block, and the journal stores all later data.
 
 use std::rc::Rc;
 
@@ -20,35 +19,36 @@ use crate::shard::health::space::SpaceLevel;
 use crate::shard::state::Shard;
 use crate::shard::transfer::write_chunks;
 
-/// Partitions written at the same time. More of them queue up before the journal on the device: with
-/// 8 the tail of the acknowledgements doubles, with fewer than 3 small segments fall behind.
+/// The usual number of partitions written concurrently. Segment writes compete with the journal for the device: 8
+/// workers double the tail latency of acknowledgements, while fewer than 3 cannot keep up with small segments.
 const LANES: usize = 3;
 
-/// Partitions written at the same time while the segments lag behind: the memory of a load that is
-/// spread over many partitions comes back in small writes, and three of those do not fill the device.
+/// The number of partitions written concurrently when the writer is lagging. A load spread over many partitions frees
+/// memory through small writes, and three of those do not saturate the device.
 const LANES_BEHIND: usize = 8;
 
-/// Buffers in flight for one partition.
+/// The maximum number of buffers in flight for one partition.
 const BUFFERS_IN_FLIGHT: usize = 4;
 
 impl<D: Disk> Shard<D> {
-    /// Writes segments, takes checkpoints, scrubs and frees what was deleted until [`Shard::close`]. Spawn it once.
+    /// Runs segment writing, checkpoints, read-ahead, scrubbing and file deletion until [`Shard::close`]. Spawn it
+    /// once.
     pub async fn run_writer(&self) {
-        let lanes = join_all((0..LANES_BEHIND).map(|number| self.run_lane(number >= LANES)));
+        let workers = join_all((0..LANES_BEHIND).map(|number| self.run_lane(number >= LANES)));
         let checkpoints = join(self.run_checkpoints(), self.run_preparer());
-        let upkeep = join(self.run_scrub(), self.run_deletions());
-        join4(lanes, checkpoints, self.run_read_ahead(), upkeep).await;
+        let maintenance = join(self.run_scrub(), self.run_deletions());
+        join4(workers, checkpoints, self.run_read_ahead(), maintenance).await;
     }
 
-    /// One lane; a `helper` works only while the segments lag behind.
-    async fn run_lane(&self, helper: bool) {
-        let mut lane = Lane::new();
+    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging.
+    async fn run_lane(&self, is_extra: bool) {
+        let mut gathered = Lane::new();
         loop {
             let wait = self.inner.written.wait();
             let slot = {
                 let mut state = self.inner.state.borrow_mut();
-                let rests = helper && !state.above_write_behind(&self.inner.disk);
-                if rests { None } else { state.next_write(&self.inner.disk) }
+                let is_idle = is_extra && !state.above_write_behind(&self.inner.disk);
+                if is_idle { None } else { state.next_write(&self.inner.disk) }
             };
             let Some(slot) = slot else {
                 if self.inner.closing.get() {
@@ -57,22 +57,22 @@ impl<D: Disk> Shard<D> {
                 wait.await;
                 continue;
             };
-            self.write_slot(slot, &mut lane).await;
+            self.write_slot(slot, &mut gathered).await;
         }
     }
 
-    /// Writes all that is unwritten, without jobs: what recovery does between its reads.
+    /// Writes all pending batches to segments without the background tasks. Recovery calls this between journal reads.
     ///
     /// # Errors
-    /// The first partition's that could not be written: the journal must stay.
+    /// Returns the disk error if a partition could not be written. The journal must then be kept.
     pub(crate) async fn write_everything(&self) -> DiskResult<()> {
         self.inner.state.borrow_mut().segments.force_below = u64::MAX;
         join_all((0..LANES_BEHIND).map(|_| async {
-            let mut lane = Lane::new();
+            let mut gathered = Lane::new();
             loop {
                 let slot = self.inner.state.borrow_mut().next_write(&self.inner.disk);
                 let Some(slot) = slot else { return };
-                self.write_slot(slot, &mut lane).await;
+                self.write_slot(slot, &mut gathered).await;
             }
         }))
         .await;
@@ -88,8 +88,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    async fn write_slot(&self, slot: u32, lane: &mut Lane<D::Chunk>) {
-        let written = self.write_partition(slot, lane).await;
+    async fn write_slot(&self, slot: u32, gathered: &mut Lane<D::Chunk>) {
+        let written = self.write_partition(slot, gathered).await;
         if let Err(error) = &written {
             self.is_out_of_space(error);
             self.segment_failed(slot, error, SegmentFailure::Write);
@@ -98,7 +98,7 @@ impl<D: Disk> Shard<D> {
         if let Some(partition) = state.partition(slot).filter(|_| written.is_ok())
             && std::mem::take(&mut partition.offline)
         {
-            tracing::warn!(partition = %partition.key, "its segment was written: it takes appends again");
+            tracing::warn!(partition = %partition.key, "segment write succeeded; the partition accepts appends again");
         }
         state.release(slot);
         state.keep_room(&self.inner.disk);
@@ -107,8 +107,8 @@ impl<D: Disk> Shard<D> {
         self.inner.files.notify();
     }
 
-    /// A file of a partition failed: it takes no appends until it was written. After a failed flush nothing
-    /// is known of what was written since the last good one: that is written once more, too.
+    /// Takes a partition offline after a file error, until a retry succeeds. After a failed flush, everything written
+    /// since the last successful flush is uncertain and is rewritten too.
     pub(crate) fn segment_failed(&self, slot: u32, error: &DiskError, failure: SegmentFailure) {
         let mut state = self.inner.state.borrow_mut();
         state.note_unanswered(error);
@@ -117,7 +117,7 @@ impl<D: Disk> Shard<D> {
         (state.segments.any_offline, state.had_flaws) = (true, true);
         let Some(partition) = state.partition(slot) else { return };
         if !partition.offline && !self.has_lost_directory() {
-            tracing::error!(partition = %partition.key, %error, "segment failed: no appends until a try succeeds");
+            tracing::error!(partition = %partition.key, %error, "segment I/O failed; the partition rejects appends until a retry succeeds");
         }
         partition.offline = true;
         if failure == SegmentFailure::Flush {
@@ -125,7 +125,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Waits until no lane has the partition and takes it. False if it is gone.
+    /// Waits for a partition's write lock, which excludes the segment workers. Returns false if it was removed.
     pub(crate) async fn hold(&self, slot: u32) -> bool {
         loop {
             let wait = self.inner.files.wait();
@@ -140,29 +140,29 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Gives back a partition that was held, to the lanes and to whoever waits for it.
+    /// Releases a partition's write lock and wakes the tasks waiting for it.
     pub(crate) fn let_go(&self, slot: u32) {
         self.inner.state.borrow_mut().release(slot);
         self.inner.files.notify();
         self.inner.written.notify();
     }
 
-    /// Writes one partition until what is left is neither ripe nor asked for.
-    async fn write_partition(&self, slot: u32, lane: &mut Lane<D::Chunk>) -> DiskResult<()> {
+    /// Writes one partition until the remainder is smaller than a full transfer and no checkpoint needs it.
+    async fn write_partition(&self, slot: u32, gathered: &mut Lane<D::Chunk>) -> DiskResult<()> {
         self.rewrite_suspect(slot).await?;
         loop {
             let step = {
                 let mut state = self.inner.state.borrow_mut();
-                let ahead = state.health.space_level() == SpaceLevel::Plenty;
+                let preallocate = state.health.space_level() == SpaceLevel::Plenty;
                 let Some(partition) = state.partition(slot) else { return Ok(()) };
-                partition.next_step(lane, ahead)
+                partition.next_step(gathered, preallocate)
             };
             match step {
                 Step::Rest => return Ok(()),
                 Step::Open => drop(self.open_active(slot).await?),
                 Step::Keep => {
-                    lane.keep_all();
-                    self.take_written(slot, lane, None).await?;
+                    gathered.keep_all();
+                    self.take_written(slot, gathered, None).await?;
                     if !self.inner.state.borrow().wants_more(slot) {
                         return Ok(());
                     }
@@ -173,8 +173,8 @@ impl<D: Disk> Shard<D> {
                     if let Some(bytes) = allocate {
                         self.allocate_ahead(slot, &file, bytes).await?;
                     }
-                    self.write_blocks(&file, at, lane).await?;
-                    self.take_written(slot, lane, Some(&file)).await?;
+                    self.write_blocks(&file, at, gathered).await?;
+                    self.take_written(slot, gathered, Some(&file)).await?;
                     let state = self.inner.state.borrow();
                     if !state.wants_more(slot) {
                         return Ok(());
@@ -184,19 +184,19 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Gives a segment blocks ahead of what is written. Where there is no space for that, there may be for
-    /// the bytes themselves: the reserve below the floor is not for blocks ahead.
+    /// Preallocates a segment file up to `bytes`, without using reserved disk space. Running out of space is not an
+    /// error here, because the data itself may still fit.
     async fn allocate_ahead(&self, slot: u32, file: &D::File, bytes: u64) -> DiskResult<()> {
         {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let Some(partition) = state.partitions[slot as usize].as_deref_mut() else { return Ok(()) };
-            let more = bytes.saturating_sub(partition.segment.reserved);
-            if !state.health.has_room_for(more) || buggify(Site::NothingAhead) {
+            let additional = bytes.saturating_sub(partition.segment.reserved);
+            if !state.health.has_room_for(additional) || buggify(Site::NothingAhead) {
                 partition.segment.allocated = partition.segment.reserved;
                 return Ok(());
             }
-            state.health.spend_space(more);
+            state.health.spend_space(additional);
         }
         let allocated = self.inner.disk.allocate(file, bytes).await;
         if let Err(error) = &allocated
@@ -214,7 +214,7 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// The active segment's file, opened if it is not open. `None` if the partition is gone.
+    /// Returns the active segment's file, opening it if necessary. `None` if the partition was removed.
     pub(crate) async fn open_active(&self, slot: u32) -> DiskResult<Option<Handle<D>>> {
         let (key, opened, written) = {
             let mut state = self.inner.state.borrow_mut();
@@ -226,7 +226,7 @@ impl<D: Disk> Shard<D> {
             (partition.file_key(SegmentFile::Log), segment.opened, segment.aligned > 0)
         };
         if !opened {
-            // No checkpoint names the segment before it has synced the names: see `finish_checkpoint`.
+            // No sync is needed yet: `finish_checkpoint` syncs directories before a checkpoint refers to the segment.
             self.inner.disk.add_dir(&FileName::partition_dir(key.partition)).await?;
         }
         let reused = !opened && !written && self.reuse_segment(key).await?;
@@ -256,7 +256,7 @@ impl<D: Disk> Shard<D> {
         Ok(Some(file))
     }
 
-    /// Makes the names of the open segment durable, so that extents may name it.
+    /// Makes the active segment's directory entries durable, so that journaled extents can refer to the file.
     async fn name_segment(&self, slot: u32, dir: &FileName) -> DiskResult<()> {
         self.inner.disk.make_dir(dir).await?;
         self.inner.disk.sync_dir(dir).await?;
@@ -266,19 +266,23 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Writes the open block and the gathered batches in full blocks; what is left, or follows the
-    /// blocks that an extent has placed, becomes the lane's open block.
-    async fn write_blocks(&self, file: &D::File, mut at: u64, lane: &mut Lane<D::Chunk>) -> DiskResult<()> {
-        let total = lane.open.len() + lane.slices.iter().map(|s| s.len()).sum::<usize>();
+    /// Writes the full blocks formed by the open block and the gathered batches. The remainder, or the bytes that
+    /// follow an extent, become the new open block in `gathered`.
+    async fn write_blocks(
+        &self,
+        file: &D::File,
+        mut at: u64,
+        gathered: &mut Lane<D::Chunk>,
+    ) -> DiskResult<()> {
+        let total = gathered.open.len() + gathered.slices.iter().map(|s| s.len()).sum::<usize>();
         let mut blocks = total / BLOCK * BLOCK;
-        assert!(lane.placed == 0 || blocks == total, "an extent's blocks begin where these end");
-        let mut source = Source { open: &lane.open, slices: &lane.slices, index: 0, offset: 0 };
+        assert!(gathered.placed == 0 || blocks == total, "the data before an extent must be block-aligned");
+        let mut source = Source { open: &gathered.open, slices: &gathered.slices, index: 0, offset: 0 };
         while blocks > 0 {
             let mut chunks: SmallVec<[D::Chunk; BUFFERS_IN_FLIGHT]> = SmallVec::new();
             while blocks > 0 && chunks.len() < BUFFERS_IN_FLIGHT {
                 let bytes = blocks.min(IO_BYTES_MAX);
-                // Only a lane that holds nothing waits for memory: lanes that wait for each
-                // other's would wait for ever.
+                // A worker waits for memory only while it holds no buffers. Otherwise workers could deadlock.
                 let taken = if chunks.is_empty() {
                     Some(self.take_io(bytes).await)
                 } else {
@@ -293,27 +297,27 @@ impl<D: Disk> Shard<D> {
             drop(chunks);
             self.inner.room.notify();
         }
-        lane.rest.clear();
-        lane.rest.resize(total % BLOCK, 0);
-        source.fill(&mut lane.rest);
-        lane.last.iter().for_each(|slice| lane.rest.extend_from_slice(slice));
-        std::mem::swap(&mut lane.open, &mut lane.rest);
+        gathered.rest.clear();
+        gathered.rest.resize(total % BLOCK, 0);
+        source.fill(&mut gathered.rest);
+        gathered.last.iter().for_each(|slice| gathered.rest.extend_from_slice(slice));
+        std::mem::swap(&mut gathered.open, &mut gathered.rest);
         Ok(())
     }
 
-    /// The gathered batches are in the segment or in the open block: the partition learns it, and
-    /// full blocks of its indexes go to their files.
+    /// Advances the partition past the batches that are now in the segment or the open block, and writes any index
+    /// blocks that have become full.
     async fn take_written(
         &self,
         slot: u32,
-        lane: &mut Lane<D::Chunk>,
+        gathered: &mut Lane<D::Chunk>,
         file: Option<&Handle<D>>,
     ) -> DiskResult<()> {
         let blocks = {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let Some(partition) = state.partitions[slot as usize].as_deref_mut() else { return Ok(()) };
-            let bytes = partition.take_written(lane, self.inner.now.get());
+            let bytes = partition.take_written(gathered, self.inner.now.get());
             state.tails.mark_written(bytes);
             state.stats.segment_bytes += bytes as u64;
             if let Some(file) = file {
@@ -321,8 +325,8 @@ impl<D: Disk> Shard<D> {
             }
             partition.full_index_blocks()
         };
-        lane.slices.clear();
-        lane.last.clear();
+        gathered.slices.clear();
+        gathered.last.clear();
         for (key, at, bytes) in blocks {
             self.write_index(key, at, &bytes).await?;
             if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
@@ -335,7 +339,7 @@ impl<D: Disk> Shard<D> {
     /// Writes whole blocks of an index file, which the next checkpoint makes durable.
     async fn write_index(&self, key: FileKey, at: u64, bytes: &[u8]) -> DiskResult<Handle<D>> {
         let file = self.file_to_write(key).await?;
-        // The first block of an index is the one that creates its file.
+        // Writing the first block of an index creates its file.
         if at == 0 {
             self.inner.state.borrow_mut().segments.new_names.partitions.insert(key.partition);
         }
@@ -344,7 +348,7 @@ impl<D: Disk> Shard<D> {
         Ok(file)
     }
 
-    /// Writes bytes from a block position on, zeros up to the next block behind them.
+    /// Writes `bytes` at the block-aligned position `at`, padded with zeros to a block boundary.
     pub(crate) async fn write_padded(&self, file: &D::File, at: u64, bytes: &[u8]) -> DiskResult<()> {
         let mut at = at;
         for part in bytes.chunks(IO_BYTES_MAX) {
@@ -359,15 +363,15 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Closes the active segment: its last block is written, its files are cut to their length and
-    /// made durable, and the producers as of here go to its successor's `.snapshot`.
+    /// Closes the active segment: writes its last block, truncates and flushes its files, and saves the producer state
+    /// as the next segment's `.snapshot`.
     async fn roll_segment(&self, slot: u32) -> DiskResult<()> {
         self.finish_segment(slot).await?;
         let next = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(()) };
-            let next = partition.tail.unwritten().next().expect("a roll has a batch behind it").segment;
-            // Both ends roll together: a checkpoint may be captured before the next batch is written.
+            let next = partition.tail.unwritten().next().expect("a batch follows every roll").segment;
+            // Roll the segment list and the writer together, since a checkpoint may run before the next write.
             partition.written.roll(self.inner.now.get());
             assert!(partition.written.end_place() == Place { segment: next, position: 0 });
             partition.leave_segment(next);
@@ -377,7 +381,7 @@ impl<D: Disk> Shard<D> {
         self.write_snapshot(slot, next).await
     }
 
-    /// Writes the producers as of `offset` to `<offset>.snapshot`, if there are any.
+    /// Writes the producer state as of `offset` to `<offset>.snapshot`, unless it is empty.
     pub(crate) async fn write_snapshot(&self, slot: u32, offset: Offset) -> DiskResult<()> {
         let (dir, snapshot) = {
             let mut state = self.inner.state.borrow_mut();
@@ -392,20 +396,19 @@ impl<D: Disk> Shard<D> {
         self.inner.disk.replace(&name, snapshot.encode_snapshot()).await
     }
 
-    /// Brings the files of the active segment to their exact length, durably. The open block stays
-    /// in memory too: until the segment is left, nothing on disk is trusted for it.
+    /// Writes out the active segment's files, truncates them to their exact lengths and flushes them. The in-memory
+    /// open block remains authoritative until the segment is rolled. The caller must hold the partition's write lock.
     ///
-    /// Whoever calls it holds the partition. After a flush that fails, what it should have made durable may be
-    /// gone though a second one succeeds: the next try writes it again first. That may be a checkpoint's flush,
-    /// too, so none that covers this segment is under way any more when it is left.
+    /// A failed flush may lose data even if a second flush succeeds, so a retry rewrites that data first. The error may
+    /// be reported to a checkpoint's flush instead, so this also waits for any such flush of the segment.
     pub(crate) async fn finish_segment(&self, slot: u32) -> DiskResult<()> {
         if self.inner.state.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
             return Ok(());
         }
         self.rewrite_suspect(slot).await?;
-        // After a recovery its file is not open yet, and its last block stands in memory only.
+        // After recovery the file is not open yet, and its last block exists only in memory.
         let Some(file) = self.open_active(slot).await? else { return Ok(()) };
-        let (log, at, open, size, doubts) = {
+        let (log, at, open, size, flush_failures) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(()) };
             partition.segment.index.finish();
@@ -423,7 +426,7 @@ impl<D: Disk> Shard<D> {
         self.until_no_checkpoint_flushes(log).await;
         let ends = {
             let mut state = self.inner.state.borrow_mut();
-            if state.partition(slot).is_some_and(|p| p.doubts != doubts) {
+            if state.partition(slot).is_some_and(|p| p.doubts != flush_failures) {
                 return Err(DiskError::found(DiskOp::Flush, log.name()));
             }
             state.segments.handles.flushed(log);
@@ -436,7 +439,7 @@ impl<D: Disk> Shard<D> {
         for (key, at, bytes) in ends {
             let file = self.write_index(key, at, &bytes).await?;
             disk.truncate(&file, at + bytes.len() as u64).await?;
-            // It counts as unflushed until here: a checkpoint may count on it meanwhile.
+            // Keep the index marked unflushed until this completes, because a concurrent checkpoint may depend on it.
             self.flush_segment(slot, &file).await?;
             self.inner.state.borrow_mut().segments.handles.flushed(key);
         }
@@ -446,7 +449,7 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Waits until no checkpoint's flush of a file is under way: it may be told of a failure that ours was not.
+    /// Waits until no checkpoint is flushing `file`, since that flush may receive a write error that ours missed.
     async fn until_no_checkpoint_flushes(&self, file: FileKey) {
         loop {
             let wait = self.inner.files.wait();
@@ -466,7 +469,7 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// The bytes of the open block and then of the gathered slices, in order.
+/// A read cursor over the open block followed by the gathered slices.
 struct Source<'a, C> {
     open: &'a [u8],
     slices: &'a [Slice<C>],
