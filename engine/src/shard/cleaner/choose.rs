@@ -1,4 +1,4 @@
-//! The cleaner: looks for the dirtiest compacted log of the core, compacts it, looks again.
+//! The log cleaner's main loop, which repeatedly compacts the core's log with the highest dirty ratio.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use crate::shard::health::space::SpaceLevel;
 use crate::shard::reads::fetched::FetchError;
 use crate::shard::state::Shard;
 
-/// A partition whose round failed is left alone this long.
+/// How long a partition is skipped after its compaction fails.
 const AFTER_ERROR: Duration = Duration::from_secs(300);
 
-/// The next look comes this soon where a segment is being written to its end, so that it can be compacted.
+/// The shorter backoff used while a rolled segment is still being written and will soon be cleanable.
 const AFTER_WRITE: Duration = Duration::from_secs(1);
 
-/// The timestamps of first batches, which `max.compaction.lag.ms` is counted from.
+/// Caches the timestamp of each segment's first batch, from which `max.compaction.lag.ms` is measured.
 type FirstTimes = FxHashMap<(PartitionKey, Offset), i64>;
 
-/// A round under way. It ends with this, also where its task is cancelled.
+/// Marks a compaction round as in progress. Releases the partition on drop, even if the task is cancelled.
 struct Cleaning<'a, D: Disk> {
     shard: &'a Shard<D>,
     slot: u32,
@@ -54,94 +54,96 @@ impl<D: Disk> Shard<D> {
         let now = self.inner.now.get().mono;
         let mut throttle = Throttle::new(now, self.inner.cleaner.get().io_bytes_per_second);
         let mut first_times = FirstTimes::default();
-        let mut rested: Option<Instant> = None;
-        let mut writes = false;
+        let mut idle_since: Option<Instant> = None;
+        let mut has_pending_writes = false;
         loop {
             let wait = self.inner.ticked.wait();
             if self.is_stopping() {
                 return;
             }
             let (now, settings) = (self.inner.now.get(), self.inner.cleaner.get());
-            let backoff = if writes { settings.backoff.min(AFTER_WRITE) } else { settings.backoff };
-            let rests = rested.is_some_and(|since| now.mono < since.after(backoff));
-            // What it writes it gives back only in the end.
-            let scarce = self.inner.state.borrow().health.space_level() != SpaceLevel::Plenty;
-            if !settings.enabled || rests || scarce || self.inner.is_offline() {
+            let backoff =
+                if has_pending_writes { settings.backoff.min(AFTER_WRITE) } else { settings.backoff };
+            let is_backing_off = idle_since.is_some_and(|since| now.mono < since.after(backoff));
+            // Compaction needs extra disk space before it frees any.
+            let is_low_on_space = self.inner.state.borrow().health.space_level() != SpaceLevel::Plenty;
+            if !settings.enabled || is_backing_off || is_low_on_space || self.inner.is_offline() {
                 wait.await;
                 continue;
             }
             let found;
-            (found, writes) = self.dirtiest(&mut first_times, now).await;
+            (found, has_pending_writes) = self.dirtiest(&mut first_times, now).await;
             match found {
-                Some(patient) => self.compact(&patient, &mut throttle).await,
+                Some(target) => self.compact(&target, &mut throttle).await,
                 None => {
-                    rested = Some(now.mono);
-                    // Also where it shall not rest: the core has other work.
+                    idle_since = Some(now.mono);
+                    // Wait for a tick even with a zero backoff, so that other tasks can run.
                     wait.await;
                 }
             }
         }
     }
 
-    async fn compact(&self, patient: &Patient, throttle: &mut Throttle) {
-        if self.tend(patient.key) != Some(patient.slot) {
-            // Retention is at work there; it takes a moment.
+    async fn compact(&self, target: &Patient, throttle: &mut Throttle) {
+        if self.tend(target.key) != Some(target.slot) {
+            // Retention is using the partition and will finish shortly.
             self.inner.ticked.wait().await;
             return;
         }
-        let _cleaning = Cleaning::begin(self, patient.slot);
-        let Err(error) = self.clean(patient, throttle).await else { return };
+        let _cleaning = Cleaning::begin(self, target.slot);
+        let Err(error) = self.clean(target, throttle).await else { return };
         if matches!(error, CleanError::Interrupted) {
             return;
         }
-        tracing::warn!(partition = %patient.key, %error, "compaction stopped for this partition");
+        tracing::warn!(partition = %target.key, %error, "compaction failed; skipping this partition for five minutes");
         {
             let mut state = self.inner.state.borrow_mut();
             state.stats.compaction_errors += 1;
             let until = self.inner.now.get().mono.after(AFTER_ERROR);
-            if let Some(partition) = state.partition(patient.slot) {
+            if let Some(partition) = state.partition(target.slot) {
                 partition.unclean_until = Some(until);
             }
         }
         if let CleanError::Damaged { base, damaged } = error
-            && let Err(error) = self.list_met(patient.key, base, damaged).await
+            && let Err(error) = self.list_met(target.key, base, damaged).await
         {
-            tracing::warn!(partition = %patient.key, %error, "what compaction met was not listed as damage");
+            tracing::warn!(partition = %target.key, %error, "failed to quarantine corruption found during compaction");
         }
     }
 
-    /// Lists damage that a round met, as a reader who met it would.
-    async fn list_met(&self, key: PartitionKey, base: Offset, met: Damaged) -> Result<(), FetchError> {
+    /// Quarantines corruption found during compaction, as a reader would.
+    async fn list_met(&self, key: PartitionKey, base: Offset, corruption: Damaged) -> Result<(), FetchError> {
         let source = self.source(key, base).await?;
-        self.past_damage(&source, (0, base), met.position).await?;
+        self.past_damage(&source, (0, base), corruption.position).await?;
         Ok(())
     }
 
-    /// The partition that is compacted next, if any is due, and whether there may be more once it is written.
+    /// Returns the next partition to compact, if any is due, and whether pending segment writes may make more data
+    /// cleanable.
     async fn dirtiest(&self, first_times: &mut FirstTimes, now: Now) -> (Option<Patient>, bool) {
         let slots = self.inner.state.borrow().partitions.len() as u32;
-        let believed = self.believed_time(now);
+        let trusted_time = self.believed_time(now);
         let (mut best, mut best_ppm): (Option<Patient>, u32) = (None, 0);
         let (mut dirty_max, mut uncleanable) = (0, 0);
-        let mut writes = false;
+        let mut has_pending_writes = false;
         first_times.retain(|(key, _), _| self.inner.state.borrow().slot(*key).is_some());
         for slot in 0..slots {
             let found = {
                 let mut state = self.inner.state.borrow_mut();
-                if state.partition(slot).is_some_and(|p| p.has_more_to_clean(believed)) {
+                if state.partition(slot).is_some_and(|p| p.has_more_to_clean(trusted_time)) {
                     self.write_soon(&mut state, slot);
-                    writes = true;
+                    has_pending_writes = true;
                 }
                 let Some(partition) = state.partition(slot).filter(|p| p.settings.cleanup.compacts()) else {
                     continue;
                 };
-                let waits = partition.unclean_until.is_some_and(|until| now.mono < until);
-                if waits || !partition.damages.is_empty() {
+                let is_backing_off = partition.unclean_until.is_some_and(|until| now.mono < until);
+                if is_backing_off || !partition.damages.is_empty() {
                     uncleanable += 1;
                     continue;
                 }
                 partition.unclean_until = None;
-                partition.cleanable(believed).filter(|(key, ..)| !self.inner.loads.borrow().has(*key))
+                partition.cleanable(trusted_time).filter(|(key, ..)| !self.inner.loads.borrow().has(*key))
             };
             let Some((key, part, limits)) = found else { continue };
             dirty_max = dirty_max.max(part.dirty_ppm());
@@ -149,7 +151,8 @@ impl<D: Disk> Shard<D> {
                 u64::MAX => None,
                 _ => self.first_time(key, &part, first_times).await,
             };
-            if is_due(&part, &limits, first, believed) && (best.is_none() || part.dirty_ppm() > best_ppm) {
+            if is_due(&part, &limits, first, trusted_time) && (best.is_none() || part.dirty_ppm() > best_ppm)
+            {
                 best_ppm = part.dirty_ppm();
                 best = Some(Patient { slot, key, part });
             }
@@ -158,10 +161,10 @@ impl<D: Disk> Shard<D> {
         state.stats.compaction_dirty_percent_max = u64::from(dirty_max) / 10_000;
         state.stats.compaction_uncleanable_partitions = uncleanable;
         drop(state);
-        (best, writes)
+        (best, has_pending_writes)
     }
 
-    /// The earliest timestamp of the first batches of the dirty segments, as far as they can be read.
+    /// Returns the earliest timestamp among the first batches of the dirty segments, ignoring unreadable ones.
     async fn first_time(&self, key: PartitionKey, part: &Cleanable, known: &mut FirstTimes) -> Option<i64> {
         let bases: Vec<Offset> = {
             let state = self.inner.state.borrow();
@@ -183,7 +186,7 @@ impl<D: Disk> Shard<D> {
                             Step::More { .. } | Step::End => Ok(-1),
                         }
                     });
-                    // What cannot be read shows itself to the round.
+                    // The compaction round will report the read error.
                     let Ok(time) = read.await else { continue };
                     known.insert((key, base), time);
                     time
@@ -198,9 +201,10 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> Partition<D> {
-    /// What of it may be compacted now; `None` if nothing may.
+    /// Returns the part of the log that may be compacted now, if any.
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
-        // Whoever waits for it to rest looks at each tick: a round that gives way and begins again would always be first.
+        // A task that is quiescing the partition polls once per tick. It would starve if an interrupted round could
+        // restart immediately.
         if self.fenced || self.offline || self.suspect || self.rest != Rest::None {
             return None;
         }
@@ -209,8 +213,8 @@ impl<D: Disk> Partition<D> {
         (part.dirty_bytes > 0).then_some((self.key, part, limits))
     }
 
-    /// Whether a segment is closed that is not written to its end. In a log that is too quiet to fill a block that
-    /// would stay so: the batch that closed it, and with it the end, waits in memory.
+    /// Whether a rolled segment would become cleanable once it is fully written. In a log too quiet to fill a block,
+    /// the batch that caused the roll, and so the end of the segment, would otherwise stay in memory indefinitely.
     fn has_more_to_clean(&self, now: WallMs) -> bool {
         if !self.settings.cleanup.compacts() || self.head.active().base == self.written.active().base {
             return false;

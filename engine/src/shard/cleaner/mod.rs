@@ -1,11 +1,11 @@
 //! The log cleaner: compaction of a core's closed segments (`cleanup.policy=compact`).
 //!
-//! | file | decides |
+//! | File | Purpose |
 //! |---|---|
-//! | `choose` | which log is the dirtiest |
-//! | `round` | one round over one log |
-//! | `rewrite` | reads batches, and writes those that stay |
-//! | `swap` | the new files take the place of the old, whatever happens in between |
+//! | `choose` | the main loop; selects the dirtiest log |
+//! | `round` | runs one compaction round on one log |
+//! | `rewrite` | reads old segments and writes the retained batches |
+//! | `swap` | replaces the old segment files in a crash-safe order |
 
 pub(super) mod choose;
 pub(super) mod rewrite;

@@ -1,4 +1,4 @@
-//! What compaction reads and writes: batches of a segment a window at a time, and a segment's new files.
+//! Compaction I/O: reads a segment through a sliding window, and writes the files of the cleaned segment.
 
 use futures_util::future::join;
 
@@ -14,72 +14,72 @@ use crate::log::{IndexTail, LeaderEpochs};
 use crate::record::{BatchHeader, MAGIC, crc_matches};
 use crate::shard::state::Shard;
 
-/// Bytes read at once: two buffers of the pool, for as long as the read takes.
+/// Bytes per read. This occupies two pool buffers, but only during the read.
 const WINDOW_BYTES: usize = 2 * IO_BYTES_MAX;
 
-/// Bytes left free in front of what is read: what is left of the window before goes there. A batch that is
-/// longer costs a copy of what was read.
+/// Space reserved at the start of a read buffer for the incomplete batch left from the previous window. If that
+/// remainder is larger, the new data has to be copied instead.
 const HEADROOM: usize = 128 * 1024;
 
-/// The part of a segment that is in memory: what was read and not yet passed.
+/// The part of a segment that has been read into memory but not yet consumed.
 #[derive(Default)]
 pub(crate) struct Window {
     bytes: Vec<u8>,
     start: usize,
-    /// Memory of the window before, to be read into.
+    /// The previous window's buffer, reused for the next read.
     spare: Vec<u8>,
     /// Where the next read begins.
     read_to: u64,
     end: u64,
-    /// No batch begins below it.
+    /// The lowest valid base offset for the next batch.
     least: Offset,
-    /// No batch ends above it.
+    /// The segment's end offset (exclusive).
     below: Offset,
-    /// Under which leader each offset was written.
+    /// The leader epoch history, used to validate batch headers.
     epochs: LeaderEpochs,
 }
 
 impl Window {
-    /// Over a segment of the offsets `base..below` that has `end` bytes.
-    pub(crate) fn new(base: Offset, end: u64, below: Offset, epochs: LeaderEpochs) -> Window {
-        Window { end, least: base, below, epochs, ..Window::default() }
+    /// Creates a window over a segment of `end` bytes that covers the offsets `base..end_offset`.
+    pub(crate) fn new(base: Offset, end: u64, end_offset: Offset, epochs: LeaderEpochs) -> Window {
+        Window { end, least: base, below: end_offset, epochs, ..Window::default() }
     }
 
-    /// With the memory of a window that is passed.
-    pub(crate) fn with_memory_of(mut self, passed: Window) -> Window {
-        (self.bytes, self.spare) = (passed.bytes, passed.spare);
+    /// Reuses the buffers of a finished window.
+    pub(crate) fn with_memory_of(mut self, finished: Window) -> Window {
+        (self.bytes, self.spare) = (finished.bytes, finished.spare);
         self.bytes.clear();
         self
     }
 
-    /// Memory to read what is wanted into, with the room in front that [`Window::fill`] expects.
+    /// Returns a buffer for the `wanted` read, with the headroom that [`CleanerReadWindow::fill`] expects.
     pub(crate) fn buffer(&mut self, wanted: Option<(u64, usize)>) -> Vec<u8> {
         let Some((_, len)) = wanted else { return Vec::new() };
         let mut buffer = std::mem::take(&mut self.spare);
         if buffer.capacity() < HEADROOM + len {
-            // To grow it would copy bytes that nobody wants.
+            // Growing the buffer would copy its stale contents.
             return vec![0; HEADROOM + len];
         }
         buffer.resize(HEADROOM + len, 0);
         buffer
     }
 
-    /// What to read next: position and length, whole blocks. `None` when all is read.
+    /// Returns the position and block-aligned length of the next read, or `None` at the end of the segment.
     pub(crate) fn wanted(&self) -> Option<(u64, usize)> {
         let left = self.end.checked_sub(self.read_to).filter(|left| *left > 0)?;
         Some((self.read_to, left.next_multiple_of(BLOCK as u64).min(WINDOW_BYTES as u64) as usize))
     }
 
-    /// Takes over what was read into its [`Window::buffer`].
+    /// Appends the data that was read into a [`CleanerReadWindow::buffer`].
     ///
     /// # Errors
-    /// Fewer bytes came than the segment has.
-    pub(crate) fn fill(&mut self, asked: (u64, usize), mut read: Vec<u8>) -> Result<(), Damaged> {
-        let (at, len) = asked;
+    /// The file is shorter than the segment's recorded size.
+    pub(crate) fn fill(&mut self, requested: (u64, usize), mut read: Vec<u8>) -> Result<(), Damaged> {
+        let (at, len) = requested;
         let wanted = len.min((self.end - at) as usize);
-        let came = read.len().saturating_sub(HEADROOM);
-        if came < wanted {
-            return Err(Damaged { position: at + came as u64 });
+        let bytes_read = read.len().saturating_sub(HEADROOM);
+        if bytes_read < wanted {
+            return Err(Damaged { position: at + bytes_read as u64 });
         }
         read.truncate(HEADROOM + wanted);
         let left = self.bytes.len() - self.start;
@@ -97,35 +97,35 @@ impl Window {
         Ok(())
     }
 
-    /// Whether everything was read and passed.
+    /// Whether the whole segment has been read and consumed.
     pub(crate) fn is_done(&self) -> bool {
         self.read_to == self.end && self.start == self.bytes.len()
     }
 
-    /// The next whole batch, which holds as far as the log can tell. `None` if more must be read first.
+    /// Verifies and returns the next batch, or `None` if more data must be read first.
     ///
     /// # Errors
-    /// What lies here is no batch.
+    /// The data at the current position is not a valid batch.
     pub(crate) fn next(&mut self) -> Result<Option<&[u8]>, Damaged> {
         let rest = &self.bytes[self.start..];
         let last = self.read_to == self.end;
-        let damaged = Damaged { position: self.read_to - rest.len() as u64 };
+        let corrupt = Damaged { position: self.read_to - rest.len() as u64 };
         let Some(header) = BatchHeader::peek(rest) else {
-            return if last && !rest.is_empty() { Err(damaged) } else { Ok(None) };
+            return if last && !rest.is_empty() { Err(corrupt) } else { Ok(None) };
         };
-        let bytes = header.total_bytes().filter(|n| *n <= BATCH_BYTES_MAX as usize).ok_or(damaged)?;
-        // Offsets may be missing, as an earlier round may have been here.
-        let due = Expectation { next: self.least, below: self.below, gaps: true, epochs: &self.epochs };
-        let sound = header.magic() == MAGIC
+        let bytes = header.total_bytes().filter(|n| *n <= BATCH_BYTES_MAX as usize).ok_or(corrupt)?;
+        // Allow offset gaps, because the segment may have been compacted before.
+        let expected = Expectation { next: self.least, below: self.below, gaps: true, epochs: &self.epochs };
+        let is_valid = header.magic() == MAGIC
             && header.last_offset_delta() >= 0
             && header.next_offset() > header.base_offset()
-            && intact::header_flaw(header, due).is_none();
-        if !sound {
-            return Err(damaged);
+            && intact::header_flaw(header, expected).is_none();
+        if !is_valid {
+            return Err(corrupt);
         }
-        let Some(batch) = rest.get(..bytes) else { return if last { Err(damaged) } else { Ok(None) } };
+        let Some(batch) = rest.get(..bytes) else { return if last { Err(corrupt) } else { Ok(None) } };
         if !crc_matches(batch) {
-            return Err(damaged);
+            return Err(corrupt);
         }
         self.least = header.next_offset();
         self.start += bytes;
@@ -133,24 +133,24 @@ impl Window {
     }
 }
 
-/// The files of a segment that compaction writes, under names of their own.
+/// A segment that compaction is writing under temporary `.cleaned` names.
 pub(crate) struct CleanedSegment<D: Disk> {
     dir: FileName,
     base: Offset,
     pub(crate) file: D::File,
-    /// Bytes that are in the file, or on their way: whole blocks.
+    /// Bytes written to the file or in flight. Always a multiple of the block size.
     written: u64,
-    /// What follows them. Survivors are appended here.
+    /// Bytes not yet written. Retained batches are appended here.
     pub(crate) pending: Vec<u8>,
-    /// Memory of what was pending before.
+    /// The previous `pending` buffer, kept for reuse.
     spare: Vec<u8>,
-    /// Where in `pending` the first batch begins that the indexes have not counted.
+    /// The position in `pending` of the first batch not yet indexed.
     counted: usize,
     index: IndexTail,
     interval: u32,
 }
 
-/// The new segment would be larger than one may be.
+/// The cleaned segment would exceed the maximum segment size.
 pub(crate) struct TooLarge;
 
 impl<D: Disk> CleanedSegment<D> {
@@ -170,11 +170,11 @@ impl<D: Disk> CleanedSegment<D> {
         Ok(CleanedSegment { dir, base, file, written: 0, pending, spare, counted: 0, index, interval })
     }
 
-    /// Counts the batches that were appended to `pending`.
+    /// Indexes the batches newly appended to `pending`.
     pub(crate) fn count(&mut self) -> Result<(), TooLarge> {
         while let Some(header) = BatchHeader::peek(&self.pending[self.counted..]) {
             let position = self.written + self.counted as u64;
-            let bytes = header.total_bytes().expect("a batch that was just written");
+            let bytes = header.total_bytes().expect("the cleaner writes valid batch lengths");
             let end = position + bytes as u64;
             if end > i32::MAX as u64 {
                 return Err(TooLarge);
@@ -185,7 +185,7 @@ impl<D: Disk> CleanedSegment<D> {
         Ok(())
     }
 
-    /// Takes the whole blocks of what is pending, to be written at the position that comes with them.
+    /// Removes the full blocks from `pending`, and returns them with the file position at which to write them.
     pub(crate) fn take_blocks(&mut self) -> (u64, Vec<u8>) {
         let blocks = self.pending.len() / BLOCK * BLOCK;
         let mut rest = std::mem::take(&mut self.spare);
@@ -198,7 +198,7 @@ impl<D: Disk> CleanedSegment<D> {
         (at, taken)
     }
 
-    /// Takes the memory of blocks back once they are written.
+    /// Keeps the buffer from `take_blocks` for reuse after it has been written.
     pub(crate) fn give_back(&mut self, mut blocks: Vec<u8>) {
         blocks.clear();
         self.spare = blocks;
@@ -206,8 +206,8 @@ impl<D: Disk> CleanedSegment<D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Reads whole blocks of a segment into a [`Window::buffer`], which is cut to what came. The memory is not the
-    /// pool's: no buffer of that is held while somebody waits for another.
+    /// Reads blocks into a [`CleanerReadWindow::buffer`] and truncates it to the bytes read. That buffer is outside the
+    /// pool, so the cleaner never holds one pool buffer while waiting for another.
     pub(crate) async fn read_window(
         &self,
         file: &D::File,
@@ -216,15 +216,15 @@ impl<D: Disk> Shard<D> {
     ) -> DiskResult<Vec<u8>> {
         let Some((at, len)) = wanted else { return Ok(into) };
         let (first, second) = into[HEADROOM..].split_at_mut(len.min(IO_BYTES_MAX));
-        let (whole, behind) = (first.len(), at + first.len() as u64);
-        let (came, more) =
-            join(self.read_transfer(file, at, first), self.read_transfer(file, behind, second)).await;
-        let (came, more) = (came?, more?);
-        into.truncate(HEADROOM + if came < whole { came } else { came + more });
+        let (first_len, second_at) = (first.len(), at + first.len() as u64);
+        let (bytes_read, more) =
+            join(self.read_transfer(file, at, first), self.read_transfer(file, second_at, second)).await;
+        let (bytes_read, more) = (bytes_read?, more?);
+        into.truncate(HEADROOM + if bytes_read < first_len { bytes_read } else { bytes_read + more });
         Ok(into)
     }
 
-    /// Reads one transfer. Gives how much came.
+    /// Performs one disk read and returns the number of bytes read.
     async fn read_transfer(&self, file: &D::File, at: u64, into: &mut [u8]) -> DiskResult<usize> {
         if into.is_empty() {
             return Ok(0);
@@ -235,7 +235,7 @@ impl<D: Disk> Shard<D> {
         Ok(chunk.len())
     }
 
-    /// Writes what is left of a segment and its indexes, and makes all of it durable, names included.
+    /// Writes the rest of a cleaned segment and its indexes, then flushes the files and their directory.
     pub(crate) async fn finish_cleaned(
         &self,
         mut cleaned: CleanedSegment<D>,

@@ -17,41 +17,41 @@ use crate::shard::health::space::SpaceLevel;
 use crate::shard::reads::fetched::FetchError;
 use crate::shard::state::Shard;
 
-/// Bytes worked on between two pauses, in which everything else on the core goes on: some 50 µs. They are
-/// counted as they move: read, inflated and written.
+/// Bytes processed before yielding to the core's other tasks, about 50 µs of work. Bytes read, decompressed and written
+/// all count.
 const STEP_BYTES: u64 = 64 * 1024;
 
-/// Why a round ended early. The log is as it was, or compacted in part.
+/// Why a compaction round ended early. The log is either unchanged or partly compacted.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CleanError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error("segment {base}: {damaged}")]
     Damaged { base: Offset, damaged: Damaged },
-    #[error("the compacted segment {base} would be larger than a segment may be")]
+    #[error("the compacted segment {base} would exceed the maximum segment size")]
     TooLarge { base: Offset },
-    #[error("keys were noted up to {noted}, and only what is below {end} was to be read")]
+    #[error("the offset map extends to offset {noted}, beyond the end of the cleanable range at {end}")]
     Beyond { noted: Offset, end: Offset },
-    /// The shard stops, or the partition is gone or no longer compacted.
-    #[error("it was interrupted")]
+    /// The shard is stopping, or the partition was removed or is no longer eligible for compaction.
+    #[error("compaction was interrupted")]
     Interrupted,
 }
 
-/// A partition in a round.
+/// The partition and offset range selected for a compaction round.
 pub(crate) struct Patient {
     pub(crate) slot: u32,
     pub(crate) key: PartitionKey,
     pub(crate) part: Cleanable,
 }
 
-/// Lets everything else on the core go on after every [`STEP_BYTES`].
+/// Yields to the core's other tasks after every [`STEP_BYTES`].
 #[derive(Default)]
 struct Pace {
     paused_at: u64,
 }
 
 impl Pace {
-    /// So many bytes were worked on, all in all.
+    /// Yields if a step is complete. `worked` is the total number of bytes processed so far.
     async fn step<D: Disk>(&mut self, worked: u64, disk: &D) {
         if worked - self.paused_at >= STEP_BYTES || buggify(Site::CleanerPauses) {
             self.paused_at = worked;
@@ -61,25 +61,25 @@ impl Pace {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Whether background work ends.
+    /// Whether background tasks should stop.
     pub(crate) fn is_stopping(&self) -> bool {
         self.inner.closing.get() || self.inner.draining.get()
     }
 
-    /// Compacts what was found cleanable. The partition is tended by the caller.
-    pub(crate) async fn clean(&self, patient: &Patient, throttle: &mut Throttle) -> Result<(), CleanError> {
-        self.vouch(patient).await?;
-        let believed = self.believed_time(self.inner.now.get());
-        let aborted = self.aborted_of(patient).await?;
-        let map = self.fill_map(patient, aborted.clone(), throttle).await?;
+    /// Compacts the target's cleanable range. The caller must have exclusive use of the partition's closed segments.
+    pub(crate) async fn clean(&self, target: &Patient, throttle: &mut Throttle) -> Result<(), CleanError> {
+        self.vouch(target).await?;
+        let trusted_time = self.believed_time(self.inner.now.get());
+        let aborted = self.aborted_of(target).await?;
+        let map = self.fill_map(target, aborted.clone(), throttle).await?;
         let (round, groups, settings) = {
             let mut state = self.inner.state.borrow_mut();
-            let partition = state.partition(patient.slot).ok_or(CleanError::Interrupted)?;
+            let partition = state.partition(target.slot).ok_or(CleanError::Interrupted)?;
             let settings = partition.settings.clone();
-            let mut round = Round::new(map, &partition.producers, believed, settings.delete_retention_ms);
-            // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to copy
-            // during that round cannot receive the older record alone.
-            let mut removable_end = patient.part.from;
+            let mut round = Round::new(map, &partition.producers, trusted_time, settings.delete_retention_ms);
+            // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to
+            // copy during that round cannot receive the older record alone.
+            let mut removable_end = target.part.from;
             if partition.role == Role::Leads {
                 removable_end =
                     removable_end.min(partition.tombstones.replicated_end(partition.leader_epoch));
@@ -87,7 +87,7 @@ impl<D: Disk> Shard<D> {
             if partition.role != Role::Alone {
                 round.keep_for_followers(removable_end, &partition.epochs);
             }
-            let (noted, end) = (round.end(), patient.part.end);
+            let (noted, end) = (round.end(), target.part.end);
             if noted > end {
                 return Err(CleanError::Beyond { noted, end });
             }
@@ -98,20 +98,20 @@ impl<D: Disk> Shard<D> {
         let aborted = if planted(Bug::KeepAborted) { Vec::new() } else { aborted };
         let mut survivors = Survivors::new(&round, aborted);
         for group in &groups {
-            let swap = Swap { key: patient.key, base: group.base, end: group.end, segment: None };
+            let swap = Swap { key: target.key, base: group.base, end: group.end, segment: None };
             self.store_swap(&swap).await?;
             let written =
-                self.rewrite(patient, group, &mut survivors, settings.index_interval_bytes, throttle).await;
+                self.rewrite(target, group, &mut survivors, settings.index_interval_bytes, throttle).await;
             let is_last = group.end >= round.end();
             match written {
                 Ok(Some(segment)) => {
-                    if let Some(partition) = self.inner.state.borrow_mut().partition(patient.slot) {
+                    if let Some(partition) = self.inner.state.borrow_mut().partition(target.slot) {
                         partition.tombstones.note_removed(survivors.tally().expired_end);
                     }
                     let swap = Swap { segment: Some(segment), ..swap };
                     let cleaned = is_last.then_some(round.end());
-                    if !self.swap_segments(patient.slot, &swap, cleaned).await {
-                        // Recovery finds the swap as it stands.
+                    if !self.swap_segments(target.slot, &swap, cleaned).await {
+                        // Recovery will resolve the unfinished swap.
                         return Err(CleanError::Interrupted);
                     }
                 }
@@ -123,28 +123,28 @@ impl<D: Disk> Shard<D> {
                 }
             }
         }
-        self.note_cleaned(patient.slot, round.end());
+        self.note_cleaned(target.slot, round.end());
         self.forget_swap().await?;
         let tally = survivors.tally();
         let mut state = self.inner.state.borrow_mut();
         state.stats.compactions += 1;
         state.stats.compaction_records_dropped += tally.records_dropped;
         drop(state);
-        tracing::debug!(partition = %patient.key, ?tally, to = round.end().0, "compacted");
+        tracing::debug!(partition = %target.key, ?tally, to = round.end().0, "compaction round finished");
         Ok(())
     }
 
-    /// Sees to it that both checkpoints hold the segments as closed: no journal entry may grow them again, also
-    /// where a start cannot read the newer one.
-    async fn vouch(&self, patient: &Patient) -> Result<(), CleanError> {
+    /// Ensures that both checkpoints record the segments as closed. Journal replay then cannot append to them, even if
+    /// recovery falls back to the older checkpoint.
+    async fn vouch(&self, target: &Patient) -> Result<(), CleanError> {
         for _ in 0..CHECKPOINTS {
-            let vouched = {
+            let is_closed = {
                 let mut state = self.inner.state.borrow_mut();
-                let standing = state.checkpoints.generation();
-                let partition = state.partition(patient.slot).ok_or(CleanError::Interrupted)?;
-                partition.captured.is_closed_in_both(patient.part.end, standing)
+                let generation = state.checkpoints.generation();
+                let partition = state.partition(target.slot).ok_or(CleanError::Interrupted)?;
+                partition.captured.is_closed_in_both(target.part.end, generation)
             };
-            if vouched {
+            if is_closed {
                 return Ok(());
             }
             if !self.take_checkpoint().await? {
@@ -160,149 +160,149 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The closed segments with a base in `from..end`, and the one that holds `from`: base, size, end, and
-    /// when each was last appended to.
-    fn segments_of(&self, patient: &Patient, from: Offset, end: Offset) -> Vec<Part> {
+    /// Returns the closed segments that overlap `from..end`.
+    fn segments_of(&self, target: &Patient, from: Offset, end: Offset) -> Vec<Part> {
         let mut state = self.inner.state.borrow_mut();
-        let Some(partition) = state.partition(patient.slot) else { return Vec::new() };
+        let Some(partition) = state.partition(target.slot) else { return Vec::new() };
         let written = &partition.written;
-        let parts = written.iter().take(written.len() - 1).map(|s| Part {
+        let segments = written.iter().take(written.len() - 1).map(|s| Part {
             base: s.base,
             bytes: u64::from(s.bytes),
             end: written.end_of(s.base),
             last_append: s.last_append,
         });
-        parts.filter(|part| part.end > from && part.base < end).collect()
+        segments.filter(|segment| segment.end > from && segment.base < end).collect()
     }
 
-    /// The transactions that were aborted in what the round may change.
-    async fn aborted_of(&self, patient: &Patient) -> Result<Vec<Aborted>, CleanError> {
+    /// Returns the aborted transactions in the part of the log that this round may rewrite.
+    async fn aborted_of(&self, target: &Patient) -> Result<Vec<Aborted>, CleanError> {
         let log_start = {
             let mut state = self.inner.state.borrow_mut();
-            state.partition(patient.slot).ok_or(CleanError::Interrupted)?.ends.log_start()
+            state.partition(target.slot).ok_or(CleanError::Interrupted)?.ends.log_start()
         };
         let _reading = self.begin_reading().await;
-        match self.aborted(patient.key, log_start, patient.part.end).await {
+        match self.aborted(target.key, log_start, target.part.end).await {
             Ok(aborted) => Ok(aborted
                 .iter()
                 .map(|txn| Aborted { producer: txn.producer, first: txn.first, marker: txn.last })
                 .collect()),
             Err(FetchError::Disk(error)) => Err(error.into()),
-            // It is gone, or damage was met that is listed now.
+            // The partition is gone, or corruption was found and has been quarantined.
             Err(_) => Err(CleanError::Interrupted),
         }
     }
 
-    /// Reads the dirty part and notes the latest offset of each key, as far as there is memory.
+    /// Builds the map from each key to its latest offset in the dirty range, stopping early if the map is full.
     async fn fill_map(
         &self,
-        patient: &Patient,
+        target: &Patient,
         aborted: Vec<Aborted>,
         throttle: &mut Throttle,
     ) -> Result<OffsetMap, CleanError> {
-        let Cleanable { from, end, .. } = patient.part;
+        let Cleanable { from, end, .. } = target.part;
         let settings = self.inner.cleaner.get();
-        let seed = patient.key.topic.0.as_u64_pair().1 ^ self.inner.now.get().mono.0;
+        let seed = target.key.topic.0.as_u64_pair().1 ^ self.inner.now.get().mono.0;
         let map = OffsetMap::new(from, end, settings.dedupe_bytes, settings.load_ppm, seed);
         let mut fill = Fill::new(map, from, aborted);
-        let mut pace = Pace::default();
+        let mut yielder = Pace::default();
         let mut window = Window::default();
-        for part in self.segments_of(patient, from, end) {
-            let file = self.open_closed(patient, &part).await?;
-            window = self.window(patient, &part).with_memory_of(window);
+        for segment in self.segments_of(target, from, end) {
+            let file = self.open_closed(target, &segment).await?;
+            window = self.window(target, &segment).with_memory_of(window);
             while !window.is_done() {
                 let wanted = window.wanted();
-                self.throttled(patient, throttle, wanted.map_or(0, |(_, len)| len), 0).await?;
+                self.throttled(target, throttle, wanted.map_or(0, |(_, len)| len), 0).await?;
                 let buffer = window.buffer(wanted);
                 let work = async {
                     while let Some(batch) = window.next()? {
                         if !fill.visit(batch) {
                             return Ok(false);
                         }
-                        pace.step(fill.worked(), &self.inner.disk).await;
+                        yielder.step(fill.worked(), &self.inner.disk).await;
                     }
                     Ok(true)
                 };
                 let (read, worked) = join(self.read_window(&file, wanted, buffer), work).await;
-                let damaged = |damaged| CleanError::Damaged { base: part.base, damaged };
-                if !worked.map_err(damaged)? {
+                let corrupt = |damaged| CleanError::Damaged { base: segment.base, damaged };
+                if !worked.map_err(corrupt)? {
                     return Ok(fill.finish());
                 }
-                if let Some(asked) = wanted {
-                    window.fill(asked, read?).map_err(damaged)?;
+                if let Some(requested) = wanted {
+                    window.fill(requested, read?).map_err(corrupt)?;
                 }
             }
-            fill.seen_to(part.end);
+            fill.seen_to(segment.end);
         }
         Ok(fill.finish())
     }
 
-    /// Writes what survives of a group. `None` if it is one segment of which everything does.
+    /// Writes the retained records of a segment group to a new segment. Returns `None` if the group is a single segment
+    /// that would not change.
     async fn rewrite(
         &self,
-        patient: &Patient,
+        target: &Patient,
         group: &Group,
         survivors: &mut Survivors<'_>,
         interval: u32,
         throttle: &mut Throttle,
     ) -> Result<Option<crate::log::Segment>, CleanError> {
         let before: Tally = survivors.tally();
-        let mut cleaned = CleanedSegment::create(&self.inner.disk, patient.key, group.base, interval).await?;
+        let mut cleaned = CleanedSegment::create(&self.inner.disk, target.key, group.base, interval).await?;
         let mut last_append = WallMs(i64::MIN);
-        let mut pace = Pace { paused_at: survivors.worked() };
+        let mut yielder = Pace { paused_at: survivors.worked() };
         let mut window = Window::default();
-        for part in self.segments_of(patient, group.base, group.end) {
-            last_append = last_append.max(part.last_append);
-            let file = self.open_closed(patient, &part).await?;
-            window = self.window(patient, &part).with_memory_of(window);
+        for segment in self.segments_of(target, group.base, group.end) {
+            last_append = last_append.max(segment.last_append);
+            let file = self.open_closed(target, &segment).await?;
+            window = self.window(target, &segment).with_memory_of(window);
             while !window.is_done() {
                 let wanted = window.wanted();
                 let (at, blocks) = cleaned.take_blocks();
                 let len = wanted.map_or(0, |(_, len)| len);
-                self.throttled(patient, throttle, len, blocks.len()).await?;
-                let (target, buffer) = (cleaned.file.clone(), window.buffer(wanted));
+                self.throttled(target, throttle, len, blocks.len()).await?;
+                let (output, buffer) = (cleaned.file.clone(), window.buffer(wanted));
                 let pending = &mut cleaned.pending;
                 let work = async {
                     while let Some(batch) = window.next()? {
                         survivors.visit(batch, pending);
-                        pace.step(survivors.worked(), &self.inner.disk).await;
+                        yielder.step(survivors.worked(), &self.inner.disk).await;
                     }
                     Ok(())
                 };
-                let write = self.write_padded(&target, at, &blocks);
+                let write = self.write_padded(&output, at, &blocks);
                 let (read, worked, wrote) = join3(self.read_window(&file, wanted, buffer), work, write).await;
-                let damaged = |damaged| CleanError::Damaged { base: part.base, damaged };
-                worked.map_err(damaged)?;
+                let corrupt = |damaged| CleanError::Damaged { base: segment.base, damaged };
+                worked.map_err(corrupt)?;
                 wrote?;
                 cleaned.give_back(blocks);
                 cleaned.count().map_err(|TooLarge| CleanError::TooLarge { base: group.base })?;
-                if let Some(asked) = wanted {
-                    window.fill(asked, read?).map_err(damaged)?;
+                if let Some(requested) = wanted {
+                    window.fill(requested, read?).map_err(corrupt)?;
                 }
             }
         }
         if group.count == 1 && survivors.tally().batches_changed == before.batches_changed {
             return Ok(None);
         }
-        self.throttled(patient, throttle, 0, cleaned.pending.len()).await?;
+        self.throttled(target, throttle, 0, cleaned.pending.len()).await?;
         Ok(Some(self.finish_cleaned(cleaned, last_append).await?))
     }
 
-    fn window(&self, patient: &Patient, part: &Part) -> Window {
+    fn window(&self, target: &Patient, segment: &Part) -> Window {
         let state = self.inner.state.borrow();
-        let epochs = state.by_key(patient.key).map(|p| p.epochs.clone()).unwrap_or_default();
-        Window::new(part.base, part.bytes, part.end, epochs)
+        let epochs = state.by_key(target.key).map(|p| p.epochs.clone()).unwrap_or_default();
+        Window::new(segment.base, segment.bytes, segment.end, epochs)
     }
 
-    async fn open_closed(&self, patient: &Patient, part: &Part) -> Result<D::File, CleanError> {
-        let name = FileName::partition_dir(patient.key).join(SegmentFile::Log.name(part.base));
+    async fn open_closed(&self, target: &Patient, segment: &Part) -> Result<D::File, CleanError> {
+        let name = FileName::partition_dir(target.key).join(SegmentFile::Log.name(segment.base));
         Ok(self.inner.disk.open(&name, Open::Existing).await?)
     }
 
-    /// Waits until so many bytes may be read and written, and looks whether the round shall go on.
+    /// Waits until the throttle allows this much I/O. Returns `Interrupted` if the round must stop.
     async fn throttled(
         &self,
-        patient: &Patient,
+        target: &Patient,
         throttle: &mut Throttle,
         read: usize,
         written: usize,
@@ -312,14 +312,19 @@ impl<D: Disk> Shard<D> {
             let now = self.inner.now.get().mono;
             {
                 let mut state = self.inner.state.borrow_mut();
-                let partition = state.partition(patient.slot);
-                let rests = partition.as_ref().is_some_and(|p| p.rest != Rest::None);
-                let goes_on = partition
+                let partition = state.partition(target.slot);
+                let is_quiescing = partition.as_ref().is_some_and(|p| p.rest != Rest::None);
+                let is_eligible = partition
                     .is_some_and(|p| p.settings.cleanup.compacts() && !p.fenced && p.damages.is_empty())
-                    && !rests;
-                let scarce = state.health.space_level() != SpaceLevel::Plenty;
+                    && !is_quiescing;
+                let is_low_on_space = state.health.space_level() != SpaceLevel::Plenty;
                 let settings = self.inner.cleaner.get();
-                if self.is_stopping() || self.inner.is_offline() || scarce || !goes_on || !settings.enabled {
+                if self.is_stopping()
+                    || self.inner.is_offline()
+                    || is_low_on_space
+                    || !is_eligible
+                    || !settings.enabled
+                {
                     return Err(CleanError::Interrupted);
                 }
                 throttle.set_rate(now, settings.io_bytes_per_second);
@@ -335,7 +340,7 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// A closed segment of the round.
+/// A closed segment that the round reads.
 struct Part {
     base: Offset,
     bytes: u64,

@@ -1,17 +1,17 @@
-//! The new files of a compacted segment take the place of the old ones, and recovery from a crash between.
+//! Replaces a group of segments with their compacted segment, and recovers from a crash during the swap.
 //!
-//! | step | on disk afterwards | recovery |
+//! | Step | Action | Recovery after a crash |
 //! |---|---|---|
-//! | 0 both checkpoints hold the group as closed | the group | – |
-//! | 1 `cores/<core>/swap` says that it is being written | the group, parts of `.cleaned` | removes `.cleaned`, the old segments count |
-//! | 2 the new files are written and flushed, their names synced | the group, all of `.cleaned` | the same |
-//! | 3 `swap` says that the new segment counts | the same | goes on with 4 |
-//! | 4 `.log` → `.log.deleted`, `.cleaned` → its name, the group's other files → `.deleted` or gone | one segment, `.deleted` | goes on with 4, whatever was done of it |
-//! | 5 both checkpoints hold the new segment | the same | the same, which changes nothing |
-//! | 6 `.deleted` is removed, then `swap` | one segment | – |
+//! | 0 | Record the group as closed in both checkpoints. | nothing to do |
+//! | 1 | Record the start of the rewrite in `cores/<core>/swap`. | delete `.cleaned`; keep the old segments |
+//! | 2 | Write and flush the `.cleaned` files and sync their directory. | as for step 1 |
+//! | 3 | Commit the new segment in `swap`. | continue with step 4 |
+//! | 4 | Rename old logs to `.deleted`, move `.cleaned` into place, delete other old files. | finish step 4 |
+//! | 5 | Record the new segment in both checkpoints. | repeat step 4, which changes nothing |
+//! | 6 | Delete the `.deleted` files, then `swap`. | nothing to do |
 //!
-//! Whatever may fail from step 3 on is tried until it works: both outcomes of it are sound, but nobody may
-//! change these segments while it is open which of them stands.
+//! From step 3 on, failed operations are retried until they succeed. Both the old and the new segments are valid, but
+//! neither may be modified while it is uncertain which of them recovery would choose.
 
 use rustc_hash::FxHashMap;
 
@@ -26,11 +26,11 @@ use crate::partition::stored::PartitionState;
 use crate::shard::recovery::error::LossPolicy;
 use crate::shard::state::Shard;
 
-/// The files that compaction writes for a segment. Snapshots of producers stay as they are.
+/// The files that compaction writes for a segment. Producer snapshots are not rewritten.
 const CLEANED: [SegmentFile; 3] = [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex];
 
-/// Both must hold a new segment before the old files go: a start may find the newer one damaged, and the older
-/// one says nothing that is true of files that were replaced since.
+/// Both checkpoints must record a new segment before the old files are deleted. Recovery may fall back to the older
+/// checkpoint, which would otherwise describe files that have been replaced.
 pub(crate) const CHECKPOINTS: usize = 2;
 
 /// `cores/<core>/swap`.
@@ -38,7 +38,7 @@ pub(crate) fn swap_file(core: CoreId) -> FileName {
     FileName::core_dir(core).join("swap")
 }
 
-/// Removes what steps 1 and 2 have written. Durably: nothing tells of it once `swap` is gone.
+/// Deletes the `.cleaned` files. The deletion is synced, because nothing refers to them once `swap` is removed.
 pub(crate) async fn remove_cleaned<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     let dir = FileName::partition_dir(swap.key);
     for kind in CLEANED {
@@ -47,7 +47,7 @@ pub(crate) async fn remove_cleaned<D: Disk>(disk: &D, swap: &Swap) -> DiskResult
     sync_if_there(disk, &dir).await
 }
 
-/// Makes the names in a directory durable; one that is gone has none.
+/// Syncs a directory, unless it no longer exists.
 async fn sync_if_there<D: Disk>(disk: &D, dir: &FileName) -> DiskResult<()> {
     match disk.sync_dir(dir).await {
         Err(error) if error.fault == DiskFault::NotFound => Ok(()),
@@ -55,7 +55,7 @@ async fn sync_if_there<D: Disk>(disk: &D, dir: &FileName) -> DiskResult<()> {
     }
 }
 
-/// Step 4. Whatever of it was done before is passed over.
+/// Performs step 4 of the swap, skipping any part that is already done.
 async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     let dir = FileName::partition_dir(swap.key);
     let entries = disk.list(&dir).await?;
@@ -63,20 +63,20 @@ async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     if entries.is_empty() {
         return Ok(());
     }
-    let there = |name: &FileName| entries.iter().any(|entry| entry.name == *name);
+    let exists = |name: &FileName| entries.iter().any(|entry| entry.name == *name);
     for kind in CLEANED {
         let (cleaned, name) = (dir.join(kind.cleaned_name(swap.base)), dir.join(kind.name(swap.base)));
-        if !there(&cleaned) {
+        if !exists(&cleaned) {
             continue;
         }
-        if kind == SegmentFile::Log && there(&name) {
+        if kind == SegmentFile::Log && exists(&name) {
             disk.rename(&name, &dir.join(kind.deleted_name(swap.base))).await?;
         }
         disk.rename(&cleaned, &name).await?;
     }
     for entry in &entries {
         match SegmentFile::parse(entry.name.base()) {
-            // Everything that it names is gone.
+            // Compaction removed all aborted records that this index lists.
             Some((base, SegmentFile::TxnIndex)) if swap.base == base => disk.remove(&entry.name).await?,
             Some((base, SegmentFile::Log)) if swap.base < base && base < swap.end => {
                 disk.rename(&entry.name, &dir.join(SegmentFile::Log.deleted_name(base))).await?;
@@ -95,11 +95,10 @@ pub(crate) struct SwapFiles {
     pub(crate) corrupt: Vec<FileName>,
 }
 
-/// Finishes, or undoes, what compaction was at when each core died, and makes the states of the partitions
-/// say so.
+/// Finishes or rolls back each core's interrupted swap, and updates the partition states to match.
 ///
 /// # Errors
-/// The disk's. Nothing is decided by then that another try would not decide again.
+/// A disk operation failed. Retrying is safe and makes the same decisions.
 pub(crate) async fn recover_swaps<D: Disk>(
     disk: &D,
     cores: impl Iterator<Item = CoreId>,
@@ -131,26 +130,26 @@ pub(crate) async fn recover_swaps<D: Disk>(
                 continue;
             }
             Err(error) => {
-                tracing::error!(file = %name, %error, "what compaction was at cannot be read: kept aside");
+                tracing::error!(file = %name, %error, "the state file of an interrupted compaction is corrupt; renaming it to damaged-swap");
                 disk.rename(&name, &FileName::core_dir(core).join("damaged-swap")).await?;
                 disk.sync_dir(&FileName::core_dir(core)).await?;
                 continue;
             }
         };
         files.finished.push(name);
-        // Of a deleted topic nothing is left to be finished.
+        // The topic was deleted, so there is nothing to finish.
         let Some((_, state)) = states.get_mut(&swap.key) else { continue };
         let Some(segment) = swap.segment.as_ref().filter(|_| !planted(Bug::UndoSwap)) else {
             remove_cleaned(disk, &swap).await?;
             continue;
         };
-        // Gone by retention since: then so are its files.
+        // This is false if retention has since deleted the segment and its files.
         if state.segments.replace(segment, swap.end) {
             forget_damage(&mut state.damages, &swap);
             state.aborted.forget(swap.base, swap.end);
             state.gaps = true;
             rename_files(disk, &swap).await?;
-            tracing::info!(partition = %swap.key, base = swap.base.0, "a compacted segment took its place");
+            tracing::info!(partition = %swap.key, base = swap.base.0, "finished installing a compacted segment during recovery");
         }
         remove_deleted(disk, &swap).await?;
     }
@@ -167,11 +166,12 @@ async fn quarantine_if_swapping<D: Disk>(disk: &D, state: &mut PartitionState) -
     Ok(())
 }
 
-/// Every batch of the group held when it was rewritten: what was listed of it since is gone with its files.
-fn forget_damage(damages: &mut Damages, swap: &Swap) {
-    let listed: Vec<Offset> = damages.as_slice().iter().map(|range| range.first).collect();
-    for first in listed.into_iter().filter(|first| swap.base <= *first && *first < swap.end) {
-        damages.remove(first);
+/// Drops the quarantined ranges of the replaced segments. Every batch was valid when it was rewritten, so corruption
+/// found since then affects only the old files.
+fn forget_damage(ranges: &mut Damages, swap: &Swap) {
+    let starts: Vec<Offset> = ranges.as_slice().iter().map(|range| range.first).collect();
+    for first in starts.into_iter().filter(|first| swap.base <= *first && *first < swap.end) {
+        ranges.remove(first);
     }
 }
 
@@ -186,30 +186,32 @@ async fn remove_deleted<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Stores what compaction is at.
+    /// Persists the state of the swap in the core's `swap` file.
     pub(crate) async fn store_swap(&self, swap: &Swap) -> DiskResult<()> {
         self.inner.disk.replace(&swap_file(self.inner.core), swap.encode()).await
     }
 
-    /// Forgets what compaction was at.
+    /// Durably deletes the core's `swap` file.
     pub(crate) async fn forget_swap(&self) -> DiskResult<()> {
         self.inner.disk.remove(&swap_file(self.inner.core)).await?;
         self.inner.disk.sync_dir(&FileName::core_dir(self.inner.core)).await
     }
 
-    /// Steps 3 to 6 of a swap whose new files are durable. Once it counts everything below `cleaned`, if
-    /// given, is compacted: a checkpoint holds both or neither, or an older record that was only to go would
-    /// never be looked at again. False if the shard stops first: recovery goes on.
+    /// Performs steps 3 to 6 of a swap whose new files are durable. Returns false if the shard stops first, in which
+    /// case recovery finishes the swap.
+    ///
+    /// `cleaned`, if given, becomes the first dirty offset. It changes together with the segment, so that a checkpoint
+    /// has both or neither. Otherwise a superseded record might never be considered for removal again.
     pub(crate) async fn swap_segments(&self, slot: u32, swap: &Swap, cleaned: Option<Offset>) -> bool {
         while let Err(error) = self.store_swap(swap).await {
-            tracing::warn!(partition = %swap.key, %error, "a compacted segment waits to take its place");
+            tracing::warn!(partition = %swap.key, %error, "failed to write the compaction state file; retrying");
             if !self.next_try(slot).await {
                 return false;
             }
         }
         self.set_swap(slot, SwapState::UnderWay);
         while let Err(error) = rename_files(&self.inner.disk, swap).await {
-            tracing::error!(partition = %swap.key, %error, "a compacted segment cannot take its place: reads are refused until it can");
+            tracing::error!(partition = %swap.key, %error, "failed to rename compacted segment files; disk reads of this partition fail until a retry succeeds");
             self.set_swap(slot, SwapState::Stuck);
             if !self.next_try(slot).await {
                 return false;
@@ -220,15 +222,19 @@ impl<D: Disk> Shard<D> {
             state.segments.note_name();
             state.forget_read(swap.key);
             let Some(partition) = state.partition(slot) else { return false };
-            let segment = swap.segment.as_ref().expect("a swap that counts has a segment");
-            // What was compacted away is shown to nobody any more, from memory neither.
+            let segment = swap.segment.as_ref().expect("a committed swap has a segment");
+            // Records removed by compaction must not be served from memory either.
             partition.tail.forget_below(swap.end);
-            // They are positions in the files that are gone.
+            // The cursors are positions in the replaced files.
             partition.cursors = Cursors::default();
             forget_damage(&mut partition.damages, swap);
             partition.aborted.forget(swap.base, swap.end);
             for segments in [&mut partition.written, &mut partition.head] {
-                assert!(segments.replace(segment, swap.end), "{}: nobody else changes them", swap.key);
+                assert!(
+                    segments.replace(segment, swap.end),
+                    "{}: segments changed during compaction",
+                    swap.key
+                );
             }
             partition.forget_compacted_aborts();
             partition.cleaned = partition.cleaned.max(cleaned.unwrap_or(Offset::ZERO));
@@ -242,8 +248,8 @@ impl<D: Disk> Shard<D> {
             }
         }
         if let Err(error) = self.remove_replaced(swap).await {
-            // They stay until the partition is swept after the next start.
-            tracing::warn!(partition = %swap.key, %error, "what was compacted was not removed");
+            // The files remain until the partition's directory is cleaned up after the next start.
+            tracing::warn!(partition = %swap.key, %error, "failed to delete old segment files after compaction; they remain until the next restart");
         }
         true
     }
@@ -258,7 +264,7 @@ impl<D: Disk> Shard<D> {
         self.inner.files.notify();
     }
 
-    /// Waits for the clock to move on. False if the shard stops, or the partition is gone.
+    /// Waits for the next tick. Returns false if the shard is stopping or the partition is gone.
     async fn next_try(&self, slot: u32) -> bool {
         self.inner.ticked.wait().await;
         !self.is_stopping() && self.inner.state.borrow().key_of(slot).is_some()

@@ -1,10 +1,11 @@
-//! Where damage ends.
+//! Finds the end of a corrupt range.
 //!
-//! That is told by the offset index, which the broker alone writes, and not by what looks like a batch: what
-//! a client put into a record may look like one. The first batch that the index names behind the damage and
-//! that holds is its end. It is nearer where the damaged batch's own length, which its checksum does not
-//! cover, leads to whole batches that lie back to back, in position and in offset, up to exactly that one:
-//! bytes inside a record cannot, as there are no offsets left for them.
+//! Searching for bytes that look like a batch is unsafe, because a client can embed such bytes in a record. Only the
+//! broker writes the offset index, so the range ends at the first valid indexed batch after the corruption.
+//!
+//! The range is narrowed to one batch if that batch's length field, which its CRC does not cover, leads to valid
+//! batches that are contiguous in position and offset up to exactly the indexed batch. Bytes inside a record cannot
+//! pass this test, because no offsets are left for them.
 
 use super::examine::LOOK_BYTES;
 use crate::base::Offset;
@@ -19,25 +20,25 @@ use crate::shard::reads::fetched::FetchError;
 use crate::shard::reads::source::SegmentSource;
 use crate::shard::state::Shard;
 
-/// No offset index is read that is larger, bytes: without it a range reaches to its segment's end.
+/// The maximum number of offset index bytes to read. Without an entry, a corrupt range extends to the segment's end.
 const INDEX_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// After this many tries the search for a batch that holds takes steps twice as large each time.
+/// After this many failed index entries, the search for a valid batch doubles its step each time.
 const TRIED_ONE_BY_ONE: usize = 16;
 
-/// The first batch behind damage.
+/// The result of searching for the first valid batch after corruption.
 enum Behind {
-    /// It begins here, with this offset.
+    /// The batch's file position and base offset.
     Sound(u64, Offset),
-    /// No batch that the index names holds.
+    /// No later indexed batch is valid.
     Nothing,
-    /// The disk has failed too often to be asked on.
+    /// The search reached the limit on probe reads.
     Unknown,
 }
 
 impl<D: Disk> Shard<D> {
-    /// The damage that begins at `position`, where `first` is due: up to the next batch that is known to be
-    /// one and that holds, else to the segment's end.
+    /// Returns the corrupt range that starts at `position` and offset `first`. It extends to the next batch known to be
+    /// genuine and valid, or to the end of the segment.
     pub(crate) async fn damaged_range(
         &self,
         source: &SegmentSource<D>,
@@ -45,19 +46,19 @@ impl<D: Disk> Shard<D> {
         first: Offset,
         cause: Cause,
     ) -> Result<DamagedRange, FetchError> {
-        // What was appended since the source was opened stands behind its end and is sound.
+        // Batches appended since the source was opened are after this end, and are valid.
         let segment_end = (source.end, source.end_offset);
         let (known, cause) = match self.first_behind(source, position, first).await? {
             Behind::Sound(at, offset) => (Some((at, offset)), cause),
             Behind::Nothing => (Some(segment_end), cause),
-            // All that is behind is looked at again, as what cannot be read is.
+            // Mark the rest of the segment as unreadable, so that it is checked again later.
             Behind::Unknown => (None, Cause::Unreadable),
         };
-        let nearer = match known {
+        let range_end = match known {
             Some(end) => self.nearer(source, (position, first), end).await?.unwrap_or(end),
             None => segment_end,
         };
-        let (end_position, end) = nearer;
+        let (end_position, end) = range_end;
         Ok(DamagedRange {
             segment: source.base,
             position: position as u32,
@@ -76,18 +77,18 @@ impl<D: Disk> Shard<D> {
         first: Offset,
     ) -> Result<Behind, FetchError> {
         let entries = self.index_entries(source).await;
-        let behind = |e: &&OffsetEntry| u64::from(e.position) > position && e.offset(source.base) >= first;
-        let candidates: Vec<OffsetEntry> = entries.iter().filter(behind).copied().collect();
-        // One by one at first, then in steps that double; what was stepped over is halved afterwards.
+        let is_after = |e: &&OffsetEntry| u64::from(e.position) > position && e.offset(source.base) >= first;
+        let candidates: Vec<OffsetEntry> = entries.iter().filter(is_after).copied().collect();
+        // Search linearly at first, then exponentially, and finally bisect the entries that were skipped.
         let (mut at, mut step, mut tried) = (0, 1, 0);
-        let (mut untried, mut end, mut sound) = (0, 0, None);
-        while sound.is_none() && untried < candidates.len() {
+        let (mut untried, mut end, mut valid) = (0, 0, None);
+        while valid.is_none() && untried < candidates.len() {
             let here = at.min(candidates.len() - 1);
             if !self.has_probes(source.key) {
                 return Ok(Behind::Unknown);
             }
             match self.indexed_batch(source, candidates[here], first).await? {
-                Some(base) => (end, sound) = (here, Some(base)),
+                Some(base) => (end, valid) = (here, Some(base)),
                 None => {
                     untried = here + 1;
                     tried += 1;
@@ -96,7 +97,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
         }
-        let Some(mut base) = sound else { return Ok(Behind::Nothing) };
+        let Some(mut base) = valid else { return Ok(Behind::Nothing) };
         while untried < end && self.has_probes(source.key) {
             let middle = untried.midpoint(end);
             match self.indexed_batch(source, candidates[middle], first).await? {
@@ -107,14 +108,14 @@ impl<D: Disk> Shard<D> {
         Ok(Behind::Sound(u64::from(candidates[end].position), base))
     }
 
-    /// The end of the first damaged batch, if everything between it and `end` is batches that hold.
+    /// Returns the end of the first corrupt batch, if only valid batches lie between it and `end`.
     async fn nearer(
         &self,
         source: &SegmentSource<D>,
         (position, first): (u64, Offset),
         end: (u64, Offset),
     ) -> Result<Option<(u64, Offset)>, FetchError> {
-        // Where offsets may be missing, a record has room for batches that were never appended.
+        // In a log with offset gaps, a forged batch inside a record could use the missing offsets.
         if self.inner.state.borrow().by_key(source.key).is_none_or(|p| p.gaps) {
             return Ok(None);
         }
@@ -136,20 +137,20 @@ impl<D: Disk> Shard<D> {
         Ok((checked.bytes == between && checked.next == end.1).then_some((at, next)))
     }
 
-    /// The first offset of the batch that an index entry names, if it stands there, holds, and does not
-    /// lie below `least`.
+    /// Returns the base offset of the batch that an index entry points to, if that batch matches the entry, is valid
+    /// and does not start below `offset_min`.
     pub(crate) async fn indexed_batch(
         &self,
         source: &SegmentSource<D>,
         entry: OffsetEntry,
-        least: Offset,
+        offset_min: Offset,
     ) -> Result<Option<Offset>, FetchError> {
         let position = u64::from(entry.position);
         if position + HEADER_BYTES as u64 > source.end {
             return Ok(None);
         }
         let Some(slices) = self.try_blocks(source, position, HEADER_BYTES).await? else { return Ok(None) };
-        let found = match Walk::new(&slices, position, source.end, least).next() {
+        let found = match Walk::new(&slices, position, source.end, offset_min).next() {
             Ok(Step::Batch(found)) if found.header.last_offset() == entry.offset(source.base) => found,
             _ => return Ok(None),
         };
@@ -162,18 +163,18 @@ impl<D: Disk> Shard<D> {
         Ok((checked.bytes == found.bytes).then_some(base))
     }
 
-    /// The whole offset index of a segment, as far as it can be read.
+    /// Returns a segment's offset index entries, as far as they can be read.
     async fn index_entries(&self, source: &SegmentSource<D>) -> Vec<OffsetEntry> {
-        let (on_disk, held) = {
+        let (on_disk, buffered) = {
             let state = self.inner.state.borrow();
             let active = state.by_key(source.key).filter(|p| p.segment.index.base() == source.base);
             match active.map(|p| p.segment.index.offsets.unwritten()) {
-                Some((at, held)) => (at, held.to_vec()),
+                Some((at, buffered)) => (at, buffered.to_vec()),
                 None => (INDEX_BYTES_MAX, Vec::new()),
             }
         };
         let mut bytes = self.index_bytes(source, on_disk).await;
-        bytes.extend(held);
+        bytes.extend(buffered);
         bytes.chunks_exact(OffsetEntry::BYTES).map(OffsetEntry::read).collect()
     }
 

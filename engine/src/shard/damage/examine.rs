@@ -1,9 +1,8 @@
-//! Damage in segments: found by a reader or by the scrub, listed, fenced, read around.
+//! Confirms and quarantines corruption that a reader or the scrubber finds in a segment.
 //!
-//! A listed range is never read again (one that only could not be read is tried again after
-//! [`UNREADABLE_AGAIN_MS`]), never cut away and never appended over. Batches in front of it and behind
-//! it are served. Where it ends is told by the offset index, which the broker alone writes, and not by
-//! what looks like a batch: what a client put into a record may look like one.
+//! A quarantined range is not read by fetches, truncated or overwritten by appends. A range that was only unreadable is
+//! retried after [`UNREADABLE_RETRY_MS`]. The batches before and after it are still served. Its end comes from the
+//! offset index, because a client can embed bytes that look like a batch in a record.
 
 use crate::base::{Offset, PartitionKey};
 use crate::io::{Disk, DiskError, DiskFault};
@@ -16,87 +15,87 @@ use crate::shard::reads::range::ReadRange;
 use crate::shard::reads::source::SegmentSource;
 use crate::shard::state::Shard;
 
-/// Bytes of segment looked at in one go, unless a batch is larger. So few need none of the readers' memory.
+/// Bytes verified per read, unless a batch is larger. Reads this small need no memory reservation.
 pub(crate) const LOOK_BYTES: usize = 120 * 1024;
 
-/// Damaged ranges that one read finds before it gives up.
+/// The maximum number of new corrupt ranges that one read handles before it fails.
 pub(crate) const EXAMINED_MAX: usize = 4;
 
-/// Index entries tried, from an offset backwards, for a batch that holds: then the segment's start is taken.
+/// The number of index entries tried, going backwards, to find a valid batch before using the segment's start.
 const ENTRIES_TRIED: usize = 8;
 
-/// A range that the disk could not read is tried again after this long, ms.
+/// How long an unreadable range stays quarantined before it is retried.
 const UNREADABLE_AGAIN_MS: i64 = 10_000;
 
 fn is_asked_again(range: &DamagedRange, now_ms: i64) -> bool {
     !range.cause.is_lasting() && now_ms - range.found_at.0 >= UNREADABLE_AGAIN_MS
 }
 
-/// One entry of a core's list of damage.
+/// A known corruption on this core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DamagedPart {
-    /// A range of a segment: the records in it are fenced.
+    /// A corrupt range of a segment, whose records are quarantined.
     Range(PartitionKey, DamagedRange),
-    /// Its journal held damage where the partition went on: what came from this offset on is kept aside
-    /// with the journal's file, and the partition takes no appends.
+    /// Journal corruption ended the partition's log at this offset. Later records remain in the journal file that was
+    /// set aside, and the partition rejects appends.
     Journal(PartitionKey, Offset),
 }
 
-/// What a reader at an offset must keep away from.
+/// The readable span around an offset, bounded by the nearest quarantined ranges.
 pub(crate) struct Fence {
-    /// The last range below the offset.
+    /// The last quarantined range below the offset.
     before: Option<DamagedRange>,
-    /// The first one above it.
+    /// The first quarantined range above the offset.
     after: Option<DamagedRange>,
 }
 
 impl Fence {
-    /// The bound of a reader that has `below` for one.
+    /// Limits a reader's end offset to the start of the next quarantined range.
     pub(crate) fn below(&self, below: Offset) -> Offset {
         self.after.map_or(below, |range| range.first.min(below))
     }
 
-    /// Where a walk in this segment may begin, and with which offset.
+    /// Returns the earliest file position at which a scan of `segment` may start, and the offset expected there.
     pub(crate) fn least(&self, segment: Offset) -> (u64, Due) {
-        let behind = self.before.filter(|r| r.segment == segment);
-        behind.map_or((0, Due::From(segment)), |r| (u64::from(r.end_position), Due::From(r.end)))
+        let previous = self.before.filter(|r| r.segment == segment);
+        previous.map_or((0, Due::From(segment)), |r| (u64::from(r.end_position), Due::From(r.end)))
     }
 
-    /// Ends the segment where it is damaged.
+    /// Limits `source` to the bytes before the next quarantined range.
     pub(crate) fn limit<D: Disk>(&self, source: &mut SegmentSource<D>) {
         if let Some(range) = self.after.filter(|r| r.segment == source.base) {
             source.end_at(u64::from(range.position));
         }
     }
 
-    /// Where the range begins, if it lies in this segment.
+    /// Returns the first offset of the next quarantined range, if it is in `segment`.
     pub(crate) fn begin(&self, segment: Offset) -> Option<Offset> {
         self.after.filter(|r| r.segment == segment).map(|range| range.first)
     }
 }
 
-/// Where a look at a segment ended.
+/// The result of verifying part of a segment.
 pub(crate) enum Look {
-    /// Everything up to here holds.
+    /// All checked batches are valid.
     Sound {
-        /// Where the next batch begins.
+        /// The file position of the next batch.
         position: u64,
-        /// Its first offset.
+        /// The expected base offset of the next batch.
         next: Offset,
     },
-    /// Everything up to here holds, and what begins here does not.
+    /// The data at `position` is corrupt. The checked batches before it are valid.
     Flawed {
-        /// Where, in bytes from the segment's start.
+        /// The file position of the corruption.
         position: u64,
-        /// The offset due there.
+        /// The offset expected at that position.
         next: Offset,
-        /// What does not hold.
+        /// The check that failed.
         cause: Cause,
     },
 }
 
 impl<D: Disk> Shard<D> {
-    /// Everything that is damaged and known to be.
+    /// Returns all known corruption on this core.
     #[must_use]
     pub fn damages(&self) -> Vec<DamagedPart> {
         let state = self.inner.state.borrow();
@@ -111,25 +110,26 @@ impl<D: Disk> Shard<D> {
         parts
     }
 
-    /// What a reader at `from` must keep away from.
+    /// Returns the readable span around the offset `from`.
     ///
     /// # Errors
-    /// [`FetchError::Fenced`] if `from` lies in a damaged range.
+    /// [`FetchError::Quarantined`] if `from` is in a quarantined range.
     pub(crate) fn fence(&self, key: PartitionKey, from: Offset) -> Result<Fence, FetchError> {
         let now = self.inner.now.get().wall.0;
         let mut state = self.inner.state.borrow_mut();
         let slot = state.slot(key).ok_or(FetchError::UnknownPartition)?;
-        let damages = &mut state.partition(slot).ok_or(FetchError::UnknownPartition)?.damages;
-        if let Some(range) = damages.holding(from).copied() {
+        let ranges = &mut state.partition(slot).ok_or(FetchError::UnknownPartition)?.damages;
+        if let Some(range) = ranges.holding(from).copied() {
             if !is_asked_again(&range, now) {
                 return Err(FetchError::Fenced(range));
             }
-            damages.remove(from);
+            ranges.remove(from);
         }
-        Ok(Fence { before: damages.before(from).copied(), after: damages.after(from).copied() })
+        Ok(Fence { before: ranges.before(from).copied(), after: ranges.after(from).copied() })
     }
 
-    /// Takes the ranges of a segment off the list that the disk is to be asked for again: for who needs all of it.
+    /// Lifts the quarantine of a segment's unreadable ranges that are due for a retry. Used before reading a whole
+    /// segment.
     pub(crate) fn ask_again(&self, key: PartitionKey, segment: Offset) {
         let now = self.inner.now.get().wall.0;
         let mut state = self.inner.state.borrow_mut();
@@ -140,11 +140,11 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Looks for what a reader of `bytes` from `from` on ran into, and lists it. False if all of that holds
-    /// now, or it could not be listed.
+    /// After a failed read of `bytes` at offset `from`, verifies that data on disk and quarantines the first corrupt
+    /// range. Returns false if the data is valid or the range could not be quarantined.
     ///
     /// # Errors
-    /// Those of a segment that cannot be judged: the partition is gone, or the disk hangs.
+    /// The segment could not be checked, because the partition is gone or the disk timed out.
     pub(crate) async fn examine(
         &self,
         key: PartitionKey,
@@ -162,9 +162,9 @@ impl<D: Disk> Shard<D> {
             Err(error) => return Err(error),
         };
         let (position, next) = self.sound_start(&source, from).await?;
-        let mut met = None;
-        let enough = |at, next| next > from && at >= *met.get_or_insert(at) + bytes as u64;
-        match self.look(&source, position, next, enough).await? {
+        let mut read_start = None;
+        let should_stop = |at, next| next > from && at >= *read_start.get_or_insert(at) + bytes as u64;
+        match self.look(&source, position, next, should_stop).await? {
             Look::Sound { .. } => Ok(false),
             Look::Flawed { position, next, cause } => {
                 let range = self.damaged_range(&source, position, next, cause).await?;
@@ -173,35 +173,35 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Lists the damage that a walk over a segment, which began at `sound`, met at `position`. Gives the range
-    /// behind which it goes on. The walk may have gone astray: the damage may lie before the position.
+    /// Quarantines the corruption that a scan from `valid_start` hit at `position`, and returns the range after which
+    /// the scan resumes. The corruption may begin before `position` if the scan followed a corrupt header.
     ///
     /// # Errors
-    /// As [`Shard::examine`]; [`FetchError::Damaged`] if a closer look finds none up to there.
+    /// See [`Shard::examine_failed_read`]. Returns [`FetchError::Corrupt`] if no corruption is confirmed.
     pub(crate) async fn past_damage(
         &self,
         source: &SegmentSource<D>,
-        sound: (u64, Offset),
+        valid_start: (u64, Offset),
         position: u64,
     ) -> Result<DamagedRange, FetchError> {
-        let (mut at, mut next) = sound;
+        let (mut at, mut next) = valid_start;
         loop {
-            let look = self.look(source, at, next, |reached, _| reached > position).await?;
-            let Look::Flawed { position: flaw, next: due, cause } = look else {
+            let result = self.look(source, at, next, |reached, _| reached > position).await?;
+            let Look::Flawed { position: corrupt_at, next: expected, cause } = result else {
                 return Err(crate::log::scan::Damaged { position }.into());
             };
-            let range = match self.listed(source, flaw) {
+            let range = match self.listed(source, corrupt_at) {
                 Some(range) => range,
                 None => {
-                    let range = self.damaged_range(source, flaw, due, cause).await?;
+                    let range = self.damaged_range(source, corrupt_at, expected, cause).await?;
                     if !self.list(source.key, source.revision, range) {
-                        return Err(crate::log::scan::Damaged { position: flaw }.into());
+                        return Err(crate::log::scan::Damaged { position: corrupt_at }.into());
                     }
                     range
                 }
             };
             (at, next) = (u64::from(range.end_position), range.end);
-            if at > position || flaw >= position {
+            if at > position || corrupt_at >= position {
                 return Ok(range);
             }
         }
@@ -212,7 +212,7 @@ impl<D: Disk> Shard<D> {
         state.by_key(source.key)?.damages.at(source.base, position).copied()
     }
 
-    /// Where the first damage of the segment behind a position begins.
+    /// Returns the file position of the segment's first quarantined range after `position`.
     pub(crate) fn listed_after(&self, source: &SegmentSource<D>, position: u64) -> Option<u64> {
         let state = self.inner.state.borrow();
         let ranges = state.by_key(source.key)?.damages.as_slice().iter();
@@ -220,7 +220,7 @@ impl<D: Disk> Shard<D> {
         begins.find(|begin| *begin > position)
     }
 
-    /// Opens a segment for reading. If its file is missing, the segment is listed for repair before the error is returned.
+    /// Opens a segment for reading. If its file is missing, quarantines the segment for repair and returns the error.
     pub(crate) async fn open_or_list(
         &self,
         key: PartitionKey,
@@ -236,7 +236,7 @@ impl<D: Disk> Shard<D> {
         source
     }
 
-    /// A segment whose file is not there, or cannot be opened.
+    /// Quarantines a whole segment whose file is missing or cannot be opened.
     pub(crate) fn list_unopened(
         &self,
         key: PartitionKey,
@@ -267,19 +267,20 @@ impl<D: Disk> Shard<D> {
         Ok(self.list(key, revision, range))
     }
 
-    /// Lists a range, and says so once. False if it was listed before, or retention or compaction took what
-    /// was looked at meanwhile, or files are between two names: what is missing may only be on its way. What lies
-    /// below the log start is listed too, for a reader of the same segment comes by it; not so a segment that ends
-    /// there, which nobody reads any more and whose file may be gone.
+    /// Quarantines a range and logs it once. Returns false if it is already quarantined, if retention or compaction has
+    /// removed the segment, or during a segment swap, when a file can be missing temporarily.
+    ///
+    /// A range below the log start offset is quarantined too, because scans of its segment pass through it. A segment
+    /// entirely below that offset is not, because it is never read and its file may be deleted.
     pub(crate) fn list(&self, key: PartitionKey, revision: u64, range: DamagedRange) -> bool {
         let mut state = self.inner.state.borrow_mut();
         let Some(slot) = state.slot(key) else { return false };
         let Some(partition) = state.partition(slot) else { return false };
-        let kept = partition.revision == revision
+        let is_current = partition.revision == revision
             && partition.swap == SwapState::Settled
             && partition.written.find(range.segment).is_some_and(|s| s.base == range.segment)
             && partition.written.end_of(range.segment) > partition.ends.log_start();
-        if !kept || !partition.damages.add(range) {
+        if !is_current || !partition.damages.add(range) {
             return false;
         }
         state.stats.damages_found += 1;
@@ -293,58 +294,58 @@ impl<D: Disk> Shard<D> {
             first_offset = range.first.0,
             next_readable = range.end.0,
             cause = range.cause.name(),
-            "damage: these records are kept and fenced, everything around them stays readable"
+            "quarantined corrupt records in a segment; the rest of the log stays readable (see `ringlog log damage`)"
         );
         true
     }
 
-    /// A batch at or below `from` that is known to begin there: behind the last damage, or where an index
-    /// entry that holds says, or at the segment's start.
+    /// Returns the file position and offset of a trusted batch boundary at or before `from`: a verified index entry,
+    /// the end of the previous quarantined range, or the start of the segment.
     pub(crate) async fn sound_start(
         &self,
         source: &SegmentSource<D>,
         from: Offset,
     ) -> Result<(u64, Offset), FetchError> {
-        let behind = {
+        let previous = {
             let partition = self.hosted(source.key)?;
             partition.damages.before(from).filter(|r| r.segment == source.base).copied()
         };
-        let least = behind.map_or((0, source.base), |r| (u64::from(r.end_position), r.end));
-        // The entry may name the very batch that is damaged: then the one before it is asked.
+        let earliest = previous.map_or((0, source.base), |r| (u64::from(r.end_position), r.end));
+        // The entry may point to the corrupt batch itself. Try the previous entry in that case.
         let mut target = from;
         for _ in 0..ENTRIES_TRIED {
             let entry = self.indexed_entry(source, target).await?;
-            let Some(entry) = entry.filter(|e| u64::from(e.position) > least.0) else { break };
-            if let Some(base) = self.indexed_batch(source, entry, least.1).await? {
+            let Some(entry) = entry.filter(|e| u64::from(e.position) > earliest.0) else { break };
+            if let Some(base) = self.indexed_batch(source, entry, earliest.1).await? {
                 return Ok((u64::from(entry.position), base));
             }
             target = entry.offset(source.base).plus(-1);
         }
-        Ok(least)
+        Ok(earliest)
     }
 
-    /// Checks batches from `position` on, where `next` is due, until `enough` says so of the
-    /// position and offset reached.
+    /// Verifies batches on disk from `position`, where offset `next` is expected, until `should_stop` returns true for
+    /// the position and offset reached.
     ///
     /// # Errors
-    /// The disk's, where it is none of reading; [`FetchError::UnknownPartition`].
+    /// A disk error other than an unreadable block, or [`FetchError::UnknownPartition`].
     pub(crate) async fn look(
         &self,
         source: &SegmentSource<D>,
         mut position: u64,
         mut next: Offset,
-        mut enough: impl FnMut(u64, Offset) -> bool,
+        mut should_stop: impl FnMut(u64, Offset) -> bool,
     ) -> Result<Look, FetchError> {
         let mut want = LOOK_BYTES;
-        while position < source.end && !enough(position, next) {
-            let ReadRange { slices, cut } = self.read_anew(source, position, want).await?;
+        while position < source.end && !should_stop(position, next) {
+            let ReadRange { slices, cut: read_error } = self.read_anew(source, position, want).await?;
             let checked = self.check_from(source, &slices, position, next)?;
             position += checked.bytes as u64;
             next = checked.next;
-            match (checked.stop, cut) {
+            match (checked.stop, read_error) {
                 (Stop::Flaw(cause), _) => return Ok(Look::Flawed { position, next, cause }),
                 (Stop::More(_), Some(error)) => {
-                    // The file ends early: no number of the kernel's stands behind it.
+                    // An error without an errno means that the file is too short.
                     let cause = if error.errno == 0 { Cause::Missing } else { Cause::Unreadable };
                     return Ok(Look::Flawed { position, next, cause });
                 }

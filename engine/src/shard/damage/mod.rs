@@ -1,14 +1,14 @@
-//! Damage in segments: looked for, listed, read around, repaired from a copy.
+//! Segment corruption: detection, quarantine and repair from another replica.
 //!
-//! | file | decides |
+//! | File | Purpose |
 //! |---|---|
-//! | `examine` | what a reader met, and what it keeps away from |
-//! | `end` | where damage ends |
-//! | `scrub` | reads every segment again and again, slowly |
-//! | `scrub_state` | how far that has come |
-//! | `suspect` | a flush failed: what it should have covered is compared and written anew |
-//! | `repair` | damaged records come back from a copy |
-//! | `rebuild` | whether a whole log is intact; discards a corrupt one |
+//! | `quarantine` | confirms corruption and keeps readers out of corrupt ranges |
+//! | `range_end` | finds the end of a corrupt range |
+//! | `scrub` | verifies all segments periodically in the background |
+//! | `scrub_state` | the scrubber's limits and progress |
+//! | `failed_flush` | verifies and rewrites segment data after a failed flush |
+//! | `repair` | replaces corrupt batches with those of another replica |
+//! | `rebuild` | verifies a whole log, or discards a corrupt one |
 
 pub(super) mod end;
 pub(super) mod examine;

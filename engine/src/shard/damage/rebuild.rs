@@ -9,8 +9,8 @@ use crate::shard::reads::fetched::FetchError;
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Reads every segment from disk, bypassing the caches, and returns whether all batches pass their checks. The first corrupt
-    /// range is listed for repair.
+    /// Reads every segment from disk, bypassing the caches, and returns whether all batches pass their checks. The
+    /// first corrupt range is quarantined for repair.
     ///
     /// # Errors
     /// The disk failed, or the partition is not in leader epoch `epoch`.
@@ -57,8 +57,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Replaces a follower's log with an empty one at `start`. The caller has made sure that the leader of `epoch` is intact. Do not
-    /// drop the future before it completes.
+    /// Replaces a follower's log with an empty one at `start`. The caller has made sure that the leader of `epoch` is
+    /// intact. Do not drop the future before it completes.
     ///
     /// # Errors
     /// As [`Shard::cut`].

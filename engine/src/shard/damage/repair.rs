@@ -1,9 +1,8 @@
-//! Damaged records come back from a copy.
+//! Repairs corrupt ranges with batches from another replica.
 //!
-//! Who has one asks [`Shard::damages`] what is missing, gets the batches of those offsets from there, and
-//! gives them to [`Shard::repair`], in order and in pieces of any size. The range leaves the list when its
-//! bytes are durable and were read back; until then it is fenced as before, so a crash on the way costs only
-//! the work.
+//! The caller finds the ranges with [`Shard::known_corruptions`], fetches their batches, and passes them to
+//! [`Shard::repair`] in offset order, in pieces of any size. A range stays quarantined until its new bytes are durable
+//! and have been read back, so a crash during repair only means repeating the work.
 
 use std::collections::BTreeMap;
 
@@ -19,34 +18,35 @@ use crate::shard::reads::fetched::FetchError;
 use crate::shard::reads::source::{SegmentSource, short};
 use crate::shard::state::Shard;
 
-/// Why a piece was not put back. The range stays as it was.
+/// Why a repair failed. The range stays quarantined.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RepairError {
-    /// The shard does not host it.
+    /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     UnknownPartition,
-    /// No listed range begins with the piece's first offset.
-    #[error("no damage is listed that begins at offset {0}")]
+    /// No quarantined range starts at the first offset of the supplied batches.
+    #[error("no corrupt range starts at offset {0}")]
     NotDamaged(Offset),
-    /// It is not what is missing there.
+    /// The supplied batches do not match the corrupt range.
     #[error(transparent)]
     Misfit(#[from] Misfit),
     /// This range of a compacted log can only be replaced in one piece.
     #[error("the batches fill only part of the range, and may have been compacted differently")]
     Partial,
-    /// Retention or the writer is at work there: another try may be made soon.
+    /// Retention or the segment writer is using the segment. The caller can retry shortly.
     #[error("the segment is in use")]
     Busy,
     /// The disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// It was written, and the disk gives something else back.
-    #[error("what was written does not hold: {}", .0.name())]
+    /// The batches were written, but failed verification when read back.
+    #[error("the repaired data failed verification: {}", .0.name())]
     NotHeld(Cause),
 }
 
 impl<D: Disk> Shard<D> {
-    /// The corrupt ranges of each partition that has any. Ranges below the log start only matter where they block compaction.
+    /// The corrupt ranges of each partition that has any. Ranges below the log start only matter where they block
+    /// compaction.
     pub(crate) fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<DamagedRange>> {
         let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for partition in self.inner.state.borrow().flawed() {
@@ -71,8 +71,8 @@ impl<D: Disk> Shard<D> {
             .collect()
     }
 
-    /// Puts batches of a damaged range back, from its first offset on. Gives what is damaged of it still:
-    /// `None` if it is served again as a whole.
+    /// Overwrites the start of a corrupt range with the batches in `piece`. Returns the part that is still corrupt, or
+    /// `None` if the whole range is repaired.
     ///
     /// # Errors
     /// See [`RepairError`].
@@ -100,9 +100,9 @@ impl<D: Disk> Shard<D> {
         let (range, patch) = {
             let state = self.inner.state.borrow();
             let partition = state.by_key(key).ok_or(RepairError::UnknownPartition)?;
-            let listed =
+            let quarantined =
                 partition.damages.holding(first).filter(|range| range.first == first || partition.gaps);
-            let range = *listed.ok_or(RepairError::NotDamaged(first))?;
+            let range = *quarantined.ok_or(RepairError::NotDamaged(first))?;
             let patch = repair::fit(&range, piece, partition.gaps, &partition.epochs)?;
             // Only an exact fit shows that the peer compacted the range in the same way.
             if partition.gaps && patch.rest.is_some() && !is_independent_of_compaction(piece, range.first) {
@@ -129,7 +129,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A segment whose file was gone gets one again, under a durable name.
+    /// Recreates a missing segment file and syncs its directory.
     async fn put_file_back(&self, key: PartitionKey, base: Offset) -> DiskResult<()> {
         let dir = FileName::partition_dir(key);
         let name = dir.join(SegmentFile::Log.name(base));
@@ -142,7 +142,7 @@ impl<D: Disk> Shard<D> {
         self.inner.disk.sync_dir(&dir).await
     }
 
-    /// Writes a patch, in the blocks that hold it, and makes it durable.
+    /// Writes the blocks that contain a patch, and flushes them.
     async fn write_patch(
         &self,
         slot: u32,
@@ -150,7 +150,7 @@ impl<D: Disk> Shard<D> {
         patch: &Patch,
         piece: &[u8],
     ) -> Result<(), RepairError> {
-        // What lies behind is in memory, and the writer puts it there.
+        // Bytes after `on_disk` are still in memory, and the segment writer will write them.
         let end = patch.end_position.min(source.on_disk);
         let begin = patch.position / BLOCK as u64 * BLOCK as u64;
         let blocks_end = end.next_multiple_of(BLOCK as u64);
@@ -169,23 +169,23 @@ impl<D: Disk> Shard<D> {
             let mut buffer = self.take_io(len).await;
             buffer[..len].fill(0);
             let (start, stop) = (patch.position.max(at), end.min(at + len as u64));
-            // What else stands in the first and the last block stays.
+            // Preserve the surrounding bytes in the first and last block.
             if start > at {
-                let (part, there) = ((start - at) as usize, self.block_at(source, at).await?);
-                let there = there.get(..part).ok_or_else(|| short(source))?;
-                buffer[..part].copy_from_slice(there);
+                let (part, existing) = ((start - at) as usize, self.block_at(source, at).await?);
+                let existing = existing.get(..part).ok_or_else(|| short(source))?;
+                buffer[..part].copy_from_slice(existing);
             }
             if stop < at + len as u64 {
                 let last = (stop / BLOCK as u64) * BLOCK as u64;
                 match self.block_at(source, last).await {
-                    Ok(there) => {
-                        let (from, to) = ((stop - last) as usize, there.len());
+                    Ok(existing) => {
+                        let (from, to) = ((stop - last) as usize, existing.len());
                         let into = (last - at) as usize;
                         if from < to {
-                            buffer[into + from..into + to].copy_from_slice(&there[from..to]);
+                            buffer[into + from..into + to].copy_from_slice(&existing[from..to]);
                         }
                     }
-                    // It is damaged itself, and what it held comes with the next piece.
+                    // The rest of this block is corrupt too, and the next piece will replace it.
                     Err(error) if error.fault == DiskFault::Io && patch.rest.is_some() => {}
                     Err(error) => return Err(error.into()),
                 }
@@ -201,8 +201,8 @@ impl<D: Disk> Shard<D> {
             at += len as u64;
         }
         if !active && patch.rest.is_none() && self.inner.disk.len(source.file()?).await? > source.end {
-            let cut = self.inner.disk.truncate(source.file()?, source.end).await;
-            cut.inspect_err(|error| self.inner.state.borrow_mut().note_unanswered(error))?;
+            let truncated = self.inner.disk.truncate(source.file()?, source.end).await;
+            truncated.inspect_err(|error| self.inner.state.borrow_mut().note_unanswered(error))?;
         }
         if let Err(error) = self.inner.disk.flush(source.file()?).await {
             if active {
@@ -213,14 +213,14 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// What a block holds, as far as the file goes.
+    /// Reads one block, which may be short at the end of the file.
     async fn block_at(&self, source: &SegmentSource<D>, at: u64) -> DiskResult<Vec<u8>> {
         self.inner.state.borrow_mut().make_read_room(&self.inner.disk);
         let chunk = self.inner.disk.read(source.file()?, at, BLOCK).await?;
         Ok(chunk.to_vec())
     }
 
-    /// Takes what was put back off the list.
+    /// Removes the repaired part of a range from quarantine.
     fn lift(&self, slot: u32, range: &DamagedRange, patch: &Patch) {
         let mut state = self.inner.state.borrow_mut();
         let Some(partition) = state.partition(slot) else { return };
@@ -236,13 +236,13 @@ impl<D: Disk> Shard<D> {
             first_offset = range.first.0,
             end_offset = patch.next.0,
             whole = patch.rest.is_none(),
-            "damaged records were put back from a copy: they are served"
+            "repaired corrupt records from another replica; the range was put back into service"
         );
     }
 }
 
-/// Whether these batches hold every offset from `next` on, outside transactions. Other batches may lack a tombstone or marker that
-/// this replica still needs, or hold aborted records that its transaction index no longer lists.
+/// Whether these batches hold every offset from `next` on, outside transactions. Other batches may lack a tombstone or
+/// marker that this replica still needs, or hold aborted records that its transaction index no longer lists.
 fn is_independent_of_compaction(mut batches: &[u8], mut next: Offset) -> bool {
     while let Some(header) = BatchHeader::peek(batches) {
         next = next.plus(header.record_count().into());
@@ -254,11 +254,11 @@ fn is_independent_of_compaction(mut batches: &[u8], mut next: Offset) -> bool {
     true
 }
 
-/// Why a segment cannot be written.
+/// Converts an error from opening or reading the segment.
 fn refused(error: FetchError) -> RepairError {
     match error {
         FetchError::Disk(error) => RepairError::Disk(error),
-        // Retention took the segment, or the partition is gone.
+        // Retention deleted the segment, or the partition is gone.
         _ => RepairError::UnknownPartition,
     }
 }

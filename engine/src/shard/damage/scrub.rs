@@ -1,8 +1,8 @@
-//! The scrub: reads every segment again and again, slowly, so that rot is found while a copy may still
-//! exist and not when somebody needs the records.
+//! The scrubber periodically verifies every segment at a limited rate. It finds silent corruption while another replica
+//! may still have the data, before a consumer needs it.
 //!
-//! It holds no memory between looks, goes on where it stood before a restart, and lists what
-//! it finds as a reader would. A range that holds again is taken off the list.
+//! It holds no buffers between steps and resumes from its saved position after a restart. It quarantines corrupt ranges
+//! as a reader does, and releases ranges that are valid again.
 
 use std::cell::Cell;
 
@@ -16,38 +16,39 @@ use crate::shard::reads::fetched::FetchError;
 use crate::shard::reads::source::SegmentSource;
 use crate::shard::state::Shard;
 
-/// Its place is written down after this many bytes; a crash costs at most as many again.
+/// Progress is saved after this many bytes, which bounds the work repeated after a crash.
 const SAVE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// A look counts for at least this many bytes: one at a small segment opens a file all the same.
+/// The minimum number of bytes that a step is charged against the rate limit, since even a small segment must be
+/// opened.
 const LOOK_COST_MIN: u64 = 64 * 1024;
 
-/// How far one core's scrub has come.
+/// The progress of one core's scrubber.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubReport {
-    /// Passes begun.
+    /// The number of passes started.
     pub pass: u64,
-    /// Whether one is under way.
+    /// Whether a pass is in progress.
     pub under_way: bool,
-    /// Bytes of this pass that were checked, of the last one between passes.
+    /// Bytes checked in the current pass, or in the last pass if none is in progress.
     pub checked: u64,
-    /// Bytes of all segments now: what a pass covers.
+    /// The current size of all segments, which is what one pass covers.
     pub total: u64,
-    /// Damaged ranges that it found.
+    /// The number of corrupt ranges found by the pass.
     pub damaged: u64,
-    /// When it began.
+    /// When the pass started.
     pub began: WallMs,
-    /// When the last whole pass ended; 0 if none did.
+    /// When the last complete pass ended, or 0 if none has.
     pub ended: WallMs,
 }
 
 impl<D: Disk> Shard<D> {
-    /// How it scrubs from now on: this core's share. A pass under way goes on.
+    /// Sets this core's share of the scrub limits. A pass in progress continues under the new limits.
     pub fn set_scrub(&self, limits: ScrubLimits) {
         self.inner.scrub.limits.set(limits);
     }
 
-    /// How far the scrub has come.
+    /// Returns the scrubber's progress.
     #[must_use]
     pub fn scrub_report(&self) -> ScrubReport {
         let scrub = *self.inner.scrub.scrub.borrow();
@@ -62,8 +63,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Bytes of all segments. Reports are made several times a second, and to look at each partition for each would be a third of what
-    /// an idle core costs: the sum may be a second old for each thousand partitions.
+    /// Returns the total size of all segments, cached for one second per 1,000 partitions. Reports are built several
+    /// times a second, and visiting every partition each time would be a third of an idle core's CPU use.
     fn bytes_to_scrub(&self) -> u64 {
         let (state, now) = (self.inner.state.borrow(), self.inner.now.get().mono);
         let age_max = std::time::Duration::from_secs(state.by_key.len() as u64 / 1000);
@@ -78,7 +79,7 @@ impl<D: Disk> Shard<D> {
     /// Scrubs until the shard closes.
     pub(crate) async fn run_scrub(&self) {
         let inner = &self.inner;
-        let mut pace = Pace::default();
+        let mut throttle = Pace::default();
         loop {
             let wait = inner.ticked.wait();
             if inner.closing.get() {
@@ -98,8 +99,8 @@ impl<D: Disk> Shard<D> {
             }
             let at = inner.scrub.scrub.borrow().at;
             match at {
-                Some(at) if pace.may_go(now.mono, limits.bytes_per_second) => {
-                    pace.spend(self.scrub_some(at).await);
+                Some(at) if throttle.may_go(now.mono, limits.bytes_per_second) => {
+                    throttle.spend(self.scrub_some(at).await);
                 }
                 _ => wait.await,
             }
@@ -115,7 +116,7 @@ impl<D: Disk> Shard<D> {
         self.inner.scrub.loaded.set(true);
     }
 
-    /// Writes the place down.
+    /// Persists the scrubber's progress.
     pub(crate) async fn save_scrub(&self) -> DiskResult<()> {
         let state = &self.inner.scrub;
         if !state.loaded.get() {
@@ -131,7 +132,7 @@ impl<D: Disk> Shard<D> {
         FileName::core_dir(self.inner.core).join("scrub")
     }
 
-    /// One look from `at` on. Gives the bytes that it counts for.
+    /// Runs one scrub step from `at`. Returns the bytes to charge against the rate limit.
     async fn scrub_some(&self, at: ScrubPlace) -> u64 {
         let Some(at) = self.scrub_target(at) else {
             {
@@ -142,17 +143,17 @@ impl<D: Disk> Shard<D> {
                     pass = scrub.pass,
                     bytes = scrub.checked,
                     damaged = scrub.damaged,
-                    "the scrub has read everything once"
+                    "scrubber finished verifying all segments"
                 );
             }
             self.save_or_warn().await;
             return LOOK_COST_MIN;
         };
-        // What a look reads beside its piece counts too.
-        let again = Cell::new(0);
-        let (position, next) = match self.scrub_segment(at, &again).await {
+        // Bytes that are read again to confirm corruption are charged too.
+        let reread_bytes = Cell::new(0);
+        let (position, next) = match self.scrub_segment(at, &reread_bytes).await {
             Ok(reached) => reached,
-            // The partition or the segment went away, or the disk hangs: the next one.
+            // The partition or segment was removed, or the disk timed out. Skip to the next segment.
             Err(_) => (u64::MAX, Offset(i64::MAX)),
         };
         let bytes = if position == u64::MAX { 0 } else { position.saturating_sub(at.position) };
@@ -165,43 +166,47 @@ impl<D: Disk> Shard<D> {
         if checked >= self.inner.scrub.saved.get() + SAVE_BYTES {
             self.save_or_warn().await;
         }
-        (bytes + again.get()).max(LOOK_COST_MIN)
+        (bytes + reread_bytes.get()).max(LOOK_COST_MIN)
     }
 
     async fn save_or_warn(&self) {
         if let Err(error) = self.save_scrub().await {
-            tracing::warn!(%error, "the place of the scrub was not written down");
+            tracing::warn!(%error, "failed to save scrubber progress");
         }
     }
 
-    /// The first place at or behind `at` with bytes to look at. `None` at the end of everything.
+    /// Returns the first position at or after `at` that has data to verify, or `None` at the end of the pass.
     fn scrub_target(&self, at: ScrubPlace) -> Option<ScrubPlace> {
         let state = self.inner.state.borrow();
-        let place = |key, least: ScrubPlace| {
+        let first_in = |key, from: ScrubPlace| {
             let partition = state.by_key(key)?;
-            let same = |base, bytes| key == least.key && base == least.segment && least.position < bytes;
+            let same = |base, bytes| key == from.key && base == from.segment && from.position < bytes;
             partition.written.iter().filter(|s| s.bytes > 0).find_map(|s| {
                 if same(s.base, u64::from(s.bytes)) {
-                    return Some(least);
+                    return Some(from);
                 }
-                let behind = key != least.key
-                    || s.base > least.segment
-                    || (s.base == least.segment && least.position == 0);
-                behind.then_some(ScrubPlace { key, segment: s.base, position: 0, next: s.base })
+                let later = key != from.key
+                    || s.base > from.segment
+                    || (s.base == from.segment && from.position == 0);
+                later.then_some(ScrubPlace { key, segment: s.base, position: 0, next: s.base })
             })
         };
-        if let Some(here) = place(at.key, at) {
+        if let Some(here) = first_in(at.key, at) {
             return Some(here);
         }
-        // A look at every name: `LOOK_COST_MIN` bounds how often.
-        let behind = state.partitions.iter().flatten().filter(|p| p.key > at.key && p.written.bytes() > 0);
-        let next = behind.map(|p| p.key).min()?;
-        place(next, ScrubPlace::start_of(next))
+        // This visits every partition, but `STEP_COST_MIN` bounds how often.
+        let later = state.partitions.iter().flatten().filter(|p| p.key > at.key && p.written.bytes() > 0);
+        let next = later.map(|p| p.key).min()?;
+        first_in(next, ScrubPlace::start_of(next))
     }
 
-    /// Looks at one piece of a segment. Gives where it ended and the offset due there; `again` grows by the
-    /// bytes that were read for a second look.
-    async fn scrub_segment(&self, at: ScrubPlace, again: &Cell<u64>) -> Result<(u64, Offset), FetchError> {
+    /// Verifies one piece of a segment, and returns the file position and offset reached. `reread_bytes` receives the
+    /// number of bytes read again to confirm corruption.
+    async fn scrub_segment(
+        &self,
+        at: ScrubPlace,
+        reread_bytes: &Cell<u64>,
+    ) -> Result<(u64, Offset), FetchError> {
         let revision = self.hosted(at.key)?.revision;
         let mut source = match self.source(at.key, at.segment).await {
             Ok(source) => source,
@@ -217,21 +222,21 @@ impl<D: Disk> Shard<D> {
             return Ok((u64::from(range.end_position), range.end));
         }
         let until = at.position + LOOK_BYTES as u64;
-        if let Some(listed) = self.listed_after(&source, at.position) {
-            source.end_at(listed);
+        if let Some(quarantined) = self.listed_after(&source, at.position) {
+            source.end_at(quarantined);
         }
-        let enough = |position, _| position >= until;
-        match self.look(&source, at.position, at.next, enough).await? {
+        let should_stop = |position, _| position >= until;
+        match self.look(&source, at.position, at.next, should_stop).await? {
             Look::Sound { position, next } => Ok((position, next)),
             Look::Flawed { position, next, cause } => {
-                if at.position > 0 && !self.is_flawed(&source, (position, next), again).await? {
-                    // The segment was written anew since the place was noted.
+                if at.position > 0 && !self.is_flawed(&source, (position, next), reread_bytes).await? {
+                    // The segment has been rewritten, so the saved position is no longer a batch boundary.
                     return Ok((u64::MAX, Offset(i64::MAX)));
                 }
-                // Where the range ends may lie behind what was looked at.
+                // Reopen the whole segment, because the corrupt range may extend past the limit set above.
                 let whole = self.source(at.key, at.segment).await?;
                 if whole.revision != source.revision {
-                    // Compaction put another in its place: the next pass looks at that.
+                    // Compaction replaced the segment. The next pass verifies the new one.
                     return Ok((u64::MAX, Offset(i64::MAX)));
                 }
                 let range = self.damaged_range(&whole, position, next, cause).await?;
@@ -242,38 +247,38 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Whether a walk from a batch that is known to begin where it does comes to a flaw at this position too.
+    /// Whether a scan from a trusted batch boundary also finds corruption at position `at`.
     async fn is_flawed(
         &self,
         source: &SegmentSource<D>,
-        (at, due): (u64, Offset),
-        again: &Cell<u64>,
+        (at, expected): (u64, Offset),
+        reread_bytes: &Cell<u64>,
     ) -> Result<bool, FetchError> {
-        let (position, next) = self.sound_start(source, due).await?;
-        again.set(at.saturating_sub(position));
-        let look = self.look(source, position, next, |reached, _| reached > at).await?;
-        Ok(matches!(look, Look::Flawed { position: flaw, .. } if flaw == at))
+        let (position, next) = self.sound_start(source, expected).await?;
+        reread_bytes.set(at.saturating_sub(position));
+        let result = self.look(source, position, next, |reached, _| reached > at).await?;
+        Ok(matches!(result, Look::Flawed { position: corrupt_at, .. } if corrupt_at == at))
     }
 
-    /// A listed range is looked at again: one that holds now is taken off the list.
+    /// Verifies a quarantined range again, and lifts the quarantine if it is now valid.
     async fn look_again(&self, mut source: SegmentSource<D>, range: DamagedRange) -> Result<(), FetchError> {
         let end = u64::from(range.end_position);
         source.end_at(end);
-        let look = self.look(&source, u64::from(range.position), range.first, |_, _| false).await?;
+        let result = self.look(&source, u64::from(range.position), range.first, |_, _| false).await?;
         let mut state = self.inner.state.borrow_mut();
         let gaps = state.by_key(source.key).is_some_and(|p| p.gaps);
-        // Where offsets may be missing, the last of the range may be.
+        // In a log with offset gaps, the last offsets of the range may not exist.
         let ends = |next| next == range.end || (gaps && next <= range.end);
-        let holds = matches!(look, Look::Sound { position, next } if position == end && ends(next));
+        let is_valid = matches!(result, Look::Sound { position, next } if position == end && ends(next));
         let same = state.by_key(source.key).is_some_and(|p| p.revision == source.revision);
-        let slot = state.slot(source.key).filter(|_| holds && same);
+        let slot = state.slot(source.key).filter(|_| is_valid && same);
         let removed = slot.and_then(|slot| state.partition(slot)?.damages.remove(range.first));
         if removed.is_some() {
             tracing::info!(
                 partition = %source.key,
                 first_offset = range.first.0,
                 end_offset = range.end.0,
-                "a range that was damaged holds again: it is served"
+                "a quarantined range passed verification and is readable again"
             );
         }
         Ok(())

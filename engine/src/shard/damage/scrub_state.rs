@@ -1,4 +1,4 @@
-//! How far the scrub of a core has come, and how fast it goes.
+//! The limits and progress of a core's scrubber.
 
 use std::cell::{Cell, RefCell};
 
@@ -8,21 +8,21 @@ use crate::log::scrub::Scrub;
 /// How fast and how often a core scrubs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubLimits {
-    /// Bytes a second that are read at most; 0 is no scrub.
+    /// The maximum read rate. 0 disables scrubbing.
     pub bytes_per_second: u64,
-    /// Passes begin at least this far apart, ms.
+    /// The minimum time between the starts of two passes.
     pub interval_ms: u64,
 }
 
-/// The scrub of a shard.
+/// The state of a shard's scrubber.
 pub(crate) struct ScrubState {
     pub(super) limits: Cell<ScrubLimits>,
     pub(super) scrub: RefCell<Scrub>,
-    /// The place was read from the disk.
+    /// Whether the saved progress has been loaded from disk.
     pub(super) loaded: Cell<bool>,
-    /// Bytes checked when the place was last written down.
+    /// The number of bytes checked when progress was last saved.
     pub(super) saved: Cell<u64>,
-    /// When the bytes of all segments were last added up, and what they came to.
+    /// The cached total size of all segments, and when it was computed.
     pub(super) total: Cell<Option<(Instant, u64)>>,
 }
 

@@ -1,14 +1,14 @@
-//! A segment after a flush that failed.
+//! Recovers the active segment after a failed flush.
 //!
-//! The kernel, or the device, may have dropped what the flush should have made durable, and no later flush
-//! says so. What was written since the last good one is therefore read from the disk, held against its
-//! checksums and written anew, so that the next flush covers it. The journal keeps all of it until then.
+//! The kernel or device may have dropped the unflushed data, and a later flush would not report that. All data written
+//! since the last successful flush is therefore read back, verified and written again, so that the next flush covers
+//! it. The journal retains the data until then.
 //!
-//! | what the disk gives back | what becomes of the partition |
+//! | Result of reading back | Effect on the partition |
 //! |---|---|
-//! | what was written | it is written again, and the partition takes appends |
-//! | an error | it stays offline; another try follows |
-//! | something else | it stays offline and no checkpoint passes it: a restart replays the journal, which has it |
+//! | valid data | the data is rewritten and the partition accepts appends again |
+//! | an error | it stays offline and the check is retried |
+//! | invalid data | it stays offline and holds back checkpoints until a restart replays the journal |
 
 use super::examine::Look;
 use crate::base::Offset;
@@ -20,13 +20,13 @@ use crate::shard::reads::source::SegmentSource;
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Writes again what failed flushes left in doubt. Whoever calls it holds the partition.
+    /// Rewrites the data that failed flushes may have dropped. The caller must be the partition's only segment writer.
     pub(crate) async fn rewrite_suspect(&self, slot: u32) -> DiskResult<()> {
         if !self.inner.state.borrow_mut().partition(slot).is_some_and(|p| p.suspect) {
             return Ok(());
         }
         let Some(file) = self.open_active(slot).await? else { return Ok(()) };
-        let (log, mut at, end, doubts, dropped) = {
+        let (log, mut at, end, flush_failures, dropped) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(()) };
             let log = partition.file_key(SegmentFile::Log);
@@ -48,8 +48,8 @@ impl<D: Disk> Shard<D> {
         }
         let mut state = self.inner.state.borrow_mut();
         if let Some(partition) = state.partition(slot) {
-            // Another flush failed meanwhile: what was just written may be what it dropped.
-            if partition.doubts != doubts {
+            // Another flush failed meanwhile and may have dropped the data just written.
+            if partition.doubts != flush_failures {
                 return Err(lost());
             }
             partition.suspect = false;
@@ -58,15 +58,15 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Whether the disk still has every batch of the active segment that ends behind `flushed`. What is damaged below
-    /// it is no business of this flush: it is fenced when it is read.
+    /// Whether every batch of the active segment that ends after position `flushed` is valid on disk. Earlier
+    /// corruption is unrelated to this flush, and is quarantined when a reader reaches it.
     async fn holds_what_was_written(&self, slot: u32, flushed: u64) -> DiskResult<bool> {
         let (key, base, name) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(true) };
             let (key, base) = (partition.key, partition.segment.index.base());
             let name = partition.segment_file(SegmentFile::Log);
-            // What is held in memory says nothing about the disk.
+            // Cached data does not show what is on disk.
             state.forget_read(key);
             (key, base, name)
         };
@@ -74,18 +74,23 @@ impl<D: Disk> Shard<D> {
         let source = self.source(key, base).await.map_err(|_| failed())?;
         let (mut position, mut next) = self.batch_before(&source, flushed).await.map_err(|_| failed())?;
         loop {
-            let look = self.look(&source, position, next, |_, _| false).await.map_err(|_| failed())?;
-            let Look::Flawed { position: flaw, next: due, cause } = look else { return Ok(true) };
+            let result = self.look(&source, position, next, |_, _| false).await.map_err(|_| failed())?;
+            let Look::Flawed { position: corrupt_at, next: expected, cause } = result else {
+                return Ok(true);
+            };
             let known = {
                 let state = self.inner.state.borrow();
                 let Some(partition) = state.by_key(key) else { return Ok(true) };
-                partition.damages.at(base, flaw).copied()
+                partition.damages.at(base, corrupt_at).copied()
             };
-            let damage = match known {
-                None if flaw < flushed => {
-                    let range = self.damaged_range(&source, flaw, due, cause).await.map_err(|_| failed())?;
+            let unrelated = match known {
+                None if corrupt_at < flushed => {
+                    let range = self
+                        .damaged_range(&source, corrupt_at, expected, cause)
+                        .await
+                        .map_err(|_| failed())?;
                     let below = u64::from(range.end_position) <= flushed;
-                    // Where it ends could not be found out yet.
+                    // The end of the corrupt range is not known yet.
                     if !below && range.cause == Cause::Unreadable {
                         return Err(failed());
                     }
@@ -93,7 +98,7 @@ impl<D: Disk> Shard<D> {
                 }
                 known => known,
             };
-            if let Some(range) = damage {
+            if let Some(range) = unrelated {
                 (position, next) = (u64::from(range.end_position), range.end);
                 continue;
             }
@@ -107,22 +112,22 @@ impl<D: Disk> Shard<D> {
             }
             tracing::error!(
                 partition = %key,
-                position = flaw,
+                position = corrupt_at,
                 ?cause,
-                "a failed flush dropped what was written: it takes no appends until the broker is started again, \
-                 which brings it back from the journal"
+                "a failed flush lost segment data and the partition rejects appends; restart the broker \
+                 to restore the data from the journal"
             );
             return Ok(false);
         }
     }
 
-    /// The last batch that the index names before a position and that holds: where it begins, and its first offset.
+    /// Returns the file position and base offset of the last valid indexed batch before `position`.
     async fn batch_before(
         &self,
         source: &SegmentSource<D>,
         position: u64,
     ) -> Result<(u64, Offset), FetchError> {
-        // Positions rise with offsets.
+        // File positions increase with offsets, so a binary search over offsets works.
         let (mut low, mut high) = (source.base, source.end_offset);
         while low < high {
             let middle = Offset(i64::midpoint(low.0, high.0));
@@ -132,7 +137,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         let found = self.sound_start(source, low.plus(-1)).await?;
-        // What a damaged index names may lie behind it: then everything is looked at.
+        // A corrupt index may point past `position`. Verify the whole segment in that case.
         Ok(if found.0 <= position { found } else { (0, source.base) })
     }
 }

@@ -1,12 +1,12 @@
-//! What a shard does about its wall clock: watches it, tells of a jump, and writes down what it believes.
+//! Detects and logs wall clock jumps, and persists the trusted time across restarts.
 //!
-//! All cores judge for themselves, by the same two clocks. Core 0 writes the file `clock`, replaced
-//! atomically, for all of them. It is text; what cannot be read is no time that was written down.
+//! Each core compares the same wall and monotonic clocks independently. Core 0 atomically replaces the text file
+//! `clock` on behalf of all cores. An unreadable file is treated as missing.
 //!
 //! ```text
 //! version: 0
-//! believed: 1763870400000                     the time by which age was counted, wall clock, ms
-//! held: 0                                     1: the wall clock had jumped, and was not believed
+//! believed: 1763870400000     the trusted time used for retention, in Unix milliseconds
+//! held: 0                     1 if the wall clock had jumped and was not trusted
 //! ```
 
 use std::time::Duration;
@@ -17,40 +17,39 @@ use crate::base::{
 use crate::io::{Disk, DiskResult, FileName};
 use crate::shard::state::Shard;
 
-/// The file, in the data directory.
+/// The name of the clock file in the data directory.
 const FILE: &str = "clock";
 
-/// A file with more bytes is not ours.
+/// A larger clock file is invalid.
 const FILE_BYTES_MAX: usize = 4096;
 
-/// How often the time is written down. After a kill a start knows the time no better, and takes that much
-/// less downtime for ordinary where nobody synchronises the clock.
+/// How often the time is saved. After a crash the saved time can be this stale, which shortens by the same amount the
+/// downtime that a start accepts as normal on an unsynchronised clock.
 const SAVE_EVERY: Duration = Duration::from_secs(300);
 
-/// A jump is written down at once, and where that fails again after this.
+/// The shorter interval used until the start or end of a clock jump has been saved.
 const SAVE_NEWS_EVERY: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Shard<D> {
-    /// The time by which age is counted where something is deleted for it: what the wall clock says unless it
-    /// has jumped.
+    /// Returns the time used for age-based deletion. This is the wall clock unless that has jumped.
     #[must_use]
     pub fn believed_time(&self, now: Now) -> WallMs {
         self.inner.clock.believed(now)
     }
 
-    /// The present: what records and commits are stamped with, and held against.
+    /// Returns the current time for assigning and validating the timestamps of records and offset commits.
     #[must_use]
     pub fn present(&self, now: Now) -> Present {
         self.inner.clock.known.get().present(now)
     }
 
-    /// Whether [`Shard::clock_synchronised`] would change anything: asking the machine costs a little.
+    /// Whether [`Shard::clock_synchronised`] would have any effect, so that the caller can avoid querying the OS.
     #[must_use]
     pub fn waits_for_clock(&self) -> bool {
         self.inner.clock.guard.get().waits_for_synchronisation()
     }
 
-    /// Something outside keeps the wall clock right by now.
+    /// Notifies the shard that an external service such as NTP has synchronised the wall clock.
     pub fn clock_synchronised(&self, now: Now) {
         let mut guard = self.inner.clock.guard.get();
         let ended = !is_unset(now.wall) && guard.synchronised(now);
@@ -59,23 +58,26 @@ impl<D: Disk> Shard<D> {
         }
         self.inner.clock.guard.set(guard);
         if self.inner.core == CoreId(0) {
-            tracing::warn!(wall_ms = now.wall.0, "the wall clock is synchronised now and is believed");
+            tracing::warn!(
+                wall_ms = now.wall.0,
+                "the wall clock is now synchronised; time-based retention uses it again"
+            );
         }
     }
 
-    /// How the wall clock is judged.
+    /// Reports whether the wall clock is trusted.
     #[must_use]
     pub fn clock_report(&self, now: Now) -> ClockReport {
         self.inner.clock.guard.get().report(now)
     }
 
-    /// How long the machine has slept since the start, which the monotonic clock does not count. Call it before
-    /// [`Shard::tick`], or never where machines do not sleep.
+    /// Sets the total time that the machine has been suspended since startup, which the monotonic clock omits. Call it
+    /// before [`Shard::tick`]. It is not needed on machines that never suspend.
     pub fn slept(&self, total: Duration) {
         self.inner.clock.asleep.set(total);
     }
 
-    /// An operator says that the wall clock is right: what is too old by it may go.
+    /// Trusts the wall clock at an operator's request, so that age-based deletion uses it again.
     pub fn accept_clock(&self, now: Now) {
         let clock = &self.inner.clock;
         let mut guard = clock.guard.get();
@@ -88,67 +90,75 @@ impl<D: Disk> Shard<D> {
             tracing::warn!(
                 core = self.inner.core.0,
                 wall_ms = now.wall.0,
-                "the wall clock's jump was accepted"
+                "an operator accepted the wall clock jump; time-based retention uses the new time"
             );
         }
     }
 
-    /// Looks at the clock with every tick.
+    /// Checks the wall clock for jumps. Called on every tick.
     pub(crate) fn watch_clock(&self, now: Now) {
         let clock = &self.inner.clock;
         let mut guard = clock.guard.get();
-        let news = guard.observe(now, clock.asleep.get());
+        let event = guard.observe(now, clock.asleep.get());
         clock.guard.set(guard);
         let mut known = clock.known.get();
         known.learn(now, guard.believed(now));
         clock.known.set(known);
         let core = self.inner.core.0;
-        match news {
+        match event {
             None => {}
-            // One line for the machine.
+            // Log once per broker.
             Some(_) if core != 0 => {}
             Some(ClockNews::Held { ahead_ms }) => tracing::error!(
                 ahead_ms,
                 wall_ms = now.wall.0,
                 believed_ms = guard.believed(now).0,
-                "the wall clock jumped ahead: nothing is deleted for its age by it until it is accepted \
-                 (`ringlog clock accept`) or steady for a day"
+                "the wall clock jumped ahead; time-based retention ignores the jump until you run \
+                 `ringlog clock accept` or the clock has been stable for a day"
             ),
-            Some(ClockNews::Back) => tracing::warn!("the wall clock is back where it should be"),
+            Some(ClockNews::Back) => {
+                tracing::warn!("the wall clock returned to the expected time after a jump")
+            }
             Some(ClockNews::Steady) => {
-                tracing::warn!(wall_ms = now.wall.0, "the wall clock was steady for a day and is believed");
+                tracing::warn!(
+                    wall_ms = now.wall.0,
+                    "the wall clock has been stable for a day since it jumped; time-based retention uses it again"
+                );
             }
         }
     }
 
-    /// Reads what an earlier life believed.
+    /// Loads the trusted time that the broker's previous run saved.
     pub(crate) async fn recall_time(&self, now: Now) {
         let read = self.inner.disk.read_small(&FileName::new(FILE), FILE_BYTES_MAX).await;
-        let remembered = match read {
+        let saved = match read {
             Ok(None) => None,
             Ok(Some(bytes)) => {
-                let remembered = std::str::from_utf8(&bytes).ok().and_then(decode);
-                if remembered.is_none() {
-                    tracing::warn!(file = FILE, "the time that was written down cannot be read");
+                let saved = std::str::from_utf8(&bytes).ok().and_then(decode);
+                if saved.is_none() {
+                    tracing::warn!(
+                        file = FILE,
+                        "the clock file is corrupt; cannot detect a clock jump since the last run"
+                    );
                 }
-                remembered
+                saved
             }
             Err(error) => {
-                tracing::warn!(%error, "the time that was written down cannot be read");
+                tracing::warn!(%error, "failed to read the clock file; cannot detect a clock jump since the last run");
                 None
             }
         };
-        // Nobody has set a clock that says 1970, whoever will.
+        // A clock that reads 1970 has not been set yet, even if a time service is running.
         let synchronised = self.inner.settings.clock_synchronised && !is_unset(now.wall);
-        self.inner.clock.known.set(KnownTime::start(now, remembered));
-        self.inner.clock.guard.set(ClockGuard::start(now, remembered, synchronised));
+        self.inner.clock.known.set(KnownTime::start(now, saved));
+        self.inner.clock.guard.set(ClockGuard::start(now, saved, synchronised));
         self.watch_clock(now);
     }
 
-    /// Writes down on core 0 what is believed, when that is due. Call it a few times a second, one at a time.
+    /// Saves the trusted time if this is core 0 and a save is due. Call it a few times a second, never concurrently.
     ///
     /// # Errors
-    /// The disk's. A later call tries again.
+    /// The file could not be written. A later call retries.
     pub async fn remember_time(&self, now: Now) -> DiskResult<()> {
         let clock = &self.inner.clock;
         let held = clock.guard.get().remembered(now).held;
@@ -159,7 +169,7 @@ impl<D: Disk> Shard<D> {
         self.save_time(now).await
     }
 
-    /// Writes it down at a clean stop, if it ever was.
+    /// Saves the trusted time during a clean shutdown, if a save has been attempted before.
     pub(crate) async fn save_last_time(&self, now: Now) -> DiskResult<()> {
         if self.inner.clock.tried.get().is_some() { self.save_time(now).await } else { Ok(()) }
     }
@@ -170,13 +180,13 @@ impl<D: Disk> Shard<D> {
         }
         let clock = &self.inner.clock;
         clock.tried.set(Some(now.mono));
-        let mut remembered = clock.guard.get().remembered(now);
+        let mut saved = clock.guard.get().remembered(now);
         if is_unset(now.wall) {
-            // The next start is to know what this one did.
-            remembered.believed = self.present(now).now.wall;
+            // The wall clock is unset, so pass this run's best estimate on to the next start.
+            saved.believed = self.present(now).now.wall;
         }
-        self.inner.disk.replace(&FileName::new(FILE), encode(remembered).into_bytes()).await?;
-        clock.saved_held.set(Some(remembered.held));
+        self.inner.disk.replace(&FileName::new(FILE), encode(saved).into_bytes()).await?;
+        clock.saved_held.set(Some(saved.held));
         Ok(())
     }
 }
@@ -197,7 +207,7 @@ fn decode(text: &str) -> Option<RememberedTime> {
         "1" => true,
         _ => return None,
     };
-    // Its end shows that it is whole.
+    // The final newline shows that the file is complete.
     text.ends_with('\n').then_some(RememberedTime { believed, held })
 }
 
@@ -206,16 +216,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_down_is_read_back_and_nothing_else_is() {
+    fn clock_file_round_trips_and_rejects_invalid_contents() {
         for time in [(1_763_870_400_000, false), (-1, true)] {
             let time = RememberedTime { believed: WallMs(time.0), held: time.1 };
             let text = encode(time);
             assert_eq!(decode(&text), Some(time));
             assert!((0..text.len()).all(|n| decode(&text[..n]).is_none()));
         }
-        let held_twice = "version: 0\nbelieved: 5\nheld: 2\n";
+        let invalid_flag = "version: 0\nbelieved: 5\nheld: 2\n";
         for text in
-            ["", "version: 1\nbelieved: 5\nheld: 0\n", "version: 0\nbelieved: x\nheld: 0\n", held_twice]
+            ["", "version: 1\nbelieved: 5\nheld: 0\n", "version: 0\nbelieved: x\nheld: 0\n", invalid_flag]
         {
             assert_eq!(decode(text), None, "{text:?}");
         }

@@ -1,15 +1,15 @@
-//! What a shard counts.
+//! The counters and gauges of a shard.
 
 use crate::base::Offset;
 
-/// What one partition's log holds, and what was appended to it since the shard was opened.
+/// The offsets and size of one partition's log, and its append counters since the shard was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogStats {
     /// The first offset that can be read.
     pub start: Offset,
     /// The high watermark: the offset of the next record that readers will see.
     pub end: Offset,
-    /// Bytes of the log, those that are not in its segments yet included.
+    /// The size of the log, including bytes not yet written to segments.
     pub bytes: u64,
     /// Bytes of batches appended.
     pub bytes_in: u64,
@@ -17,7 +17,7 @@ pub struct LogStats {
     pub records_in: u64,
 }
 
-/// What a shard has done since it was opened, and how full it is now.
+/// A shard's counters since it was opened, and its current resource usage.
 #[derive(Clone, Debug, Default)]
 pub struct ShardStats {
     /// Partitions hosted.
@@ -28,19 +28,19 @@ pub struct ShardStats {
     pub records: u64,
     /// Bytes of batches appended.
     pub bytes_in: u64,
-    /// Bytes of batches handed to fetches.
+    /// Bytes of batches returned to fetches.
     pub bytes_out: u64,
-    /// Bytes of them read from segments.
+    /// The part of `bytes_out` that was read from segments instead of memory.
     pub bytes_read_cold: u64,
     /// Group commits.
     pub commits: u64,
-    /// Frames that left while another was still in flight.
+    /// Journal frames submitted while another was still in flight.
     pub commits_overlapped: u64,
     /// Group commits that were flushed.
     pub flushes: u64,
     /// Bytes written to the journal.
     pub journal_bytes: u64,
-    /// Batches whose whole blocks went straight to their segments.
+    /// Batches whose full blocks were written directly to their segments.
     pub extents: u64,
     /// Bytes written to segments.
     pub segment_bytes: u64,
@@ -48,84 +48,84 @@ pub struct ShardStats {
     pub files_open: u64,
     /// Segment files opened.
     pub files_opened: u64,
-    /// Idle segment files closed to make room for others: they are opened again when they are needed.
+    /// Idle segment files closed to stay within the open file limit. They are reopened on demand.
     pub files_closed: u64,
     /// Checkpoints taken.
     pub checkpoints: u64,
-    /// Appends refused for lack of memory (the client's connection waited).
+    /// Appends that had to wait for memory, which applied backpressure to the connection.
     pub appends_waited: u64,
-    /// Duplicates of idempotent producers answered with the original offset.
+    /// Duplicate batches from idempotent producers that were acknowledged with their original offset.
     pub duplicates: u64,
-    /// Rounds of compaction that ended.
+    /// Compaction rounds completed.
     pub compactions: u64,
     /// Bytes of segments that compaction has read.
     pub compaction_bytes_read: u64,
-    /// Bytes of segments that it has written.
+    /// Bytes of segments that compaction has written.
     pub compaction_bytes_written: u64,
-    /// Records that it has dropped.
+    /// Records removed by compaction.
     pub compaction_records_dropped: u64,
-    /// Rounds that failed.
+    /// Compaction rounds that failed.
     pub compaction_errors: u64,
-    /// The dirtiest compacted log when compaction last looked: its part that no round has seen, percent.
+    /// The highest dirty ratio of any compacted log at the cleaner's last check, in percent.
     pub compaction_dirty_percent_max: u64,
-    /// Partitions that compaction leaves alone for a while because a round failed.
+    /// Partitions that the cleaner skips because of a recent failure or corruption.
     pub compaction_uncleanable_partitions: u64,
-    /// Segments that were full or old and gave way to their successor.
+    /// Segments rolled because of their size or age.
     pub segments_rolled: u64,
-    /// Segments of leaders that came file to file.
+    /// Segments copied from a leader as whole files.
     pub segments_adopted: u64,
     /// Segments dropped by retention.
     pub segments_dropped: u64,
-    /// Bytes of deleted files that are still to be given back to the disk.
+    /// Bytes of deleted files whose disk space has not been released yet.
     pub deleted_bytes: u64,
-    /// Bytes of deleted segments that are kept for new ones.
+    /// Bytes of deleted segment files kept for reuse.
     pub reusable_bytes: u64,
     /// Operations on segments that failed.
     pub segment_errors: u64,
     /// Reads of segments that failed.
     pub read_errors: u64,
-    /// Reads that were made only because another failed: to learn which blocks can be read.
+    /// Extra reads issued after a read error to find the unreadable blocks.
     pub read_probes: u64,
-    /// Damaged ranges of segments that are listed now.
+    /// Corrupt segment ranges that are currently quarantined.
     pub damaged_ranges: u64,
-    /// Their bytes.
+    /// The total size of the quarantined ranges.
     pub damaged_bytes: u64,
-    /// Partitions that are read and never appended to: their journal could not continue them.
+    /// Partitions that are read-only because journal recovery found records missing.
     pub partitions_fenced: u64,
     /// 1 while the core's journal cannot be written.
     pub offline: u64,
-    /// Journal files that failed; what they held in flight went to others.
+    /// Journal files that failed. Their in-flight frames were rewritten to other files.
     pub journals_failed: u64,
-    /// Checkpoints that failed; each is tried again.
+    /// Checkpoints that failed. Each is retried.
     pub checkpoints_failed: u64,
-    /// Partitions that refuse appends because a file of theirs failed.
+    /// Partitions that reject appends because an operation on one of their files failed.
     pub partitions_offline: u64,
-    /// Damaged ranges found since the start, by readers and by the scrub.
+    /// Corrupt ranges found by readers and the scrubber.
     pub damages_found: u64,
-    /// Ranges that a load of groups went over: damaged, or not readable however often the disk was asked …
+    /// Corrupt or persistently unreadable ranges skipped while loading coordinator state.
     pub load_ranges_passed_over: u64,
-    /// … and their offsets.
+    /// The number of offsets skipped while loading coordinator state.
     pub load_offsets_passed_over: u64,
-    /// Bytes of damaged ranges that were put back from a copy.
+    /// Bytes of corrupt ranges repaired from another replica.
     pub repaired_bytes: u64,
     /// Appends refused for lack of space on the disk.
     pub appends_no_space: u64,
     /// Operations that the disk refused for lack of space.
     pub no_space_errors: u64,
-    /// Free bytes of the disk at the last look.
+    /// Free disk space at the last check.
     pub disk_bytes_free: u64,
-    /// Free bytes below which producers are refused.
+    /// The free space below which produce requests are rejected.
     pub disk_bytes_floor: u64,
-    /// 0 while there is room for everything, 1 while producers are refused or were a moment ago, 2 while commits are too.
+    /// 0 if there is enough space, 1 if produce requests are or were recently rejected, 2 if offset commits are too.
     pub disk_level: u64,
-    /// Bytes of the ballast, on core 0.
+    /// The size of the ballast file. Only core 0 reports it.
     pub ballast_bytes: u64,
     /// Bytes of journal not yet covered by a checkpoint.
     pub journal_bytes_used: u64,
     /// Bytes acknowledged and not yet in a segment.
     pub unwritten_bytes: u64,
-    /// The pool, bytes.
+    /// The size of the buffer pool.
     pub pool_bytes: u64,
-    /// The pool's free part, bytes.
+    /// The free bytes in the buffer pool.
     pub pool_bytes_free: u64,
 }

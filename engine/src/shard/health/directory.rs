@@ -1,25 +1,26 @@
-//! What becomes of a shard whose data directory is lost, or whose file system takes no writes.
+//! Takes a shard offline when its data directory is lost or its file system becomes read-only.
 //!
-//! Lost (see [`crate::io::loss`]) is for good: what was written between the loss and the look may be missing, and
-//! only a start reads what is there. A file system that takes no writes keeps what it has, and may take them again.
+//! A lost directory (see [`crate::io::loss`]) requires a restart: writes made before the loss was detected may be
+//! missing, and only recovery reads what is on disk. A read-only file system keeps its data and may become writable
+//! again.
 
 use super::offline_state::OfflineCause;
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, FileName};
 use crate::shard::state::Shard;
 
-/// "Read-only file system", as Linux numbers it.
+/// The Linux errno for "Read-only file system".
 const EROFS: i32 = 30;
 
 impl<D: Disk> Shard<D> {
-    /// The data directory is lost: nothing is taken, acknowledged or written from now on, until the process ends.
-    /// What memory holds is still read.
+    /// Marks the data directory as lost. The shard accepts, acknowledges and writes nothing until the process exits.
+    /// Data in memory can still be read.
     pub fn lose_directory(&self) {
         let inner = &self.inner;
         if self.has_lost_directory() {
             return;
         }
         let file = FileName::core_dir(inner.core);
-        // Frames in flight find their file broken and are given up; nobody looks for another.
+        // Make in-flight frames fail without trying another journal file.
         inner.broken.set(true);
         inner.closing.set(true);
         self.go_offline(
@@ -34,8 +35,8 @@ impl<D: Disk> Shard<D> {
         self.inner.offline.has(OfflineCause::Directory)
     }
 
-    /// The file system of the data directory takes no writes (a remount after an error of its own), or takes them
-    /// again. Call it with every look.
+    /// Sets whether the data directory's file system is read-only, as after a remount caused by a file system error.
+    /// Call it after every check.
     pub fn set_file_system_read_only(&self, read_only: bool) {
         if read_only == self.inner.offline.has(OfflineCause::ReadOnly) {
             return;

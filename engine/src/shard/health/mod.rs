@@ -1,17 +1,17 @@
-//! What a core knows of its surroundings, and what it does about them.
+//! A shard's health: offline state, free disk space, wall clock jumps and statistics.
 //!
-//! | file | decides |
+//! | File | Purpose |
 //! |---|---|
-//! | `state` | what a core knows of its disk |
-//! | `offline_state` | whether it is offline, and why |
-//! | `offline` | why nothing can become durable, and who is told |
-//! | `directory` | the data directory is lost, or takes no writes |
-//! | `space` | whether there is room on the disk, and for whom |
-//! | `space_watch` | reads the free space, and gives back what it can |
-//! | `shard_clock` | what time the core takes it for |
-//! | `clock` | watches the wall clock, and remembers it across starts |
-//! | `counters` | what is counted |
-//! | `stats` | the counters now |
+//! | `state` | a core's disk space state |
+//! | `offline_state` | the reasons why a core is offline |
+//! | `offline` | takes a core offline and back online |
+//! | `directory` | handles a lost or read-only data directory |
+//! | `space` | decides which appends the free space allows |
+//! | `space_watch` | polls the free space and manages the ballast file |
+//! | `shard_clock` | a core's clock state |
+//! | `clock` | detects wall clock jumps and persists the trusted time |
+//! | `counters` | defines the counters and gauges |
+//! | `stats` | collects their current values |
 
 pub(super) mod clock;
 pub(super) mod counters;

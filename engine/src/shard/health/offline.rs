@@ -1,4 +1,4 @@
-//! Why a core is offline, and who is told when it is and when it is not any more.
+//! Takes a core offline when it cannot make writes durable, and brings it back online.
 
 use super::offline_state::OfflineCause;
 use crate::base::Signal;
@@ -6,33 +6,33 @@ use crate::io::{Disk, DiskError, DiskResult};
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// Nothing becomes durable for now: waiters are told, appends are refused. Reads go on.
+    /// Takes the core offline. Waiting tasks are woken and appends are rejected, but reads continue.
     pub(crate) fn go_offline(&self, cause: OfflineCause, error: &DiskError) {
         let is_new = self.inner.offline.begin(cause, error);
-        // One that lost its directory says no more of its disk: whoever found that out has told it.
+        // The code that detects a lost directory logs it, and later disk errors would only add noise.
         if is_new && !self.has_lost_directory() {
-            tracing::error!(core = self.inner.core.0, %error, ?cause, "this core is offline until it can write again");
+            tracing::error!(core = self.inner.core.0, %error, ?cause, "core is offline after a disk error; appends are rejected until writes succeed again");
         }
         self.wake_all();
     }
 
-    /// No journal file comes free by this way. A shard that goes on tries it again, for as long as it takes; one
-    /// that stops does not wait, for its callers were given their time before.
+    /// Handles a failure to make a journal file available. A running shard retries indefinitely. A draining shard that
+    /// needs the file goes offline instead, because its requests have already had their grace period.
     pub(crate) fn stops_short(&self, error: &DiskError) {
         if self.inner.draining.get() && self.inner.state.borrow().journal.is_starved() {
             self.go_offline(OfflineCause::Checkpoint, error);
         }
     }
 
-    /// Why nothing becomes durable, if that is so.
+    /// Returns the disk error that keeps the core offline, or `Ok` if it is online.
     pub(crate) fn why_offline(&self) -> DiskResult<()> {
         self.inner.offline.error().map_or(Ok(()), Err)
     }
 
-    /// A cause is gone; with the last one the shard is online again.
+    /// Clears one offline cause. The core comes back online when none remain.
     pub(crate) fn cause_over(&self, cause: OfflineCause) {
         if self.inner.offline.end(cause) {
-            tracing::warn!(core = self.inner.core.0, "this core is online again");
+            tracing::warn!(core = self.inner.core.0, "core is online again and accepts appends");
             self.wake_all();
         }
     }

@@ -7,13 +7,13 @@ use crate::io::DiskError;
 /// Why a shard is offline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OfflineCause {
-    /// Neither the journal's file nor another can be written.
+    /// Neither the active journal file nor a replacement can be written.
     Journal,
-    /// The journal is full and no checkpoint can be taken; in a stop also: nor another file prepared.
+    /// The journal is full and checkpoints fail or, during shutdown, a new journal file cannot be prepared.
     Checkpoint,
-    /// The file system takes no writes.
+    /// The file system is read-only.
     ReadOnly,
-    /// The data directory is not there any more; this never ends.
+    /// The data directory is gone. This lasts until the broker restarts.
     Directory,
 }
 
@@ -28,38 +28,38 @@ impl OfflineCause {
     }
 }
 
-/// The causes that hold now: while there is one, nothing is acknowledged.
+/// The set of active offline causes. No append is acknowledged while any is active.
 #[derive(Default)]
 pub(crate) struct OfflineState {
     causes: Cell<u8>,
-    /// What the last of them said.
+    /// The most recent disk error.
     error: RefCell<Option<DiskError>>,
 }
 
 impl OfflineState {
-    /// Whether any cause holds.
+    /// Whether any cause is active.
     pub(crate) fn is_offline(&self) -> bool {
         self.causes.get() != 0
     }
 
-    /// Whether this one does.
+    /// Whether `cause` is active.
     pub(crate) fn has(&self, cause: OfflineCause) -> bool {
         self.causes.get() & cause.bit() != 0
     }
 
-    /// Why nothing becomes durable, if that is so.
+    /// Returns the most recent disk error if the core is offline.
     pub(crate) fn error(&self) -> Option<DiskError> {
         self.error.borrow().clone().filter(|_| self.is_offline())
     }
 
-    /// A cause begins, or was met again; whether it is new.
+    /// Activates a cause and records its error. Returns true if it was not already active.
     pub(super) fn begin(&self, cause: OfflineCause, error: &DiskError) -> bool {
         self.error.replace(Some(error.clone()));
         let before = self.causes.replace(self.causes.get() | cause.bit());
         before & cause.bit() == 0
     }
 
-    /// A cause is over; whether it was the last one.
+    /// Clears a cause. Returns true if it was the last active one.
     pub(super) fn end(&self, cause: OfflineCause) -> bool {
         let before = self.causes.replace(self.causes.get() & !cause.bit());
         before == cause.bit()

@@ -1,25 +1,25 @@
-//! What time a shard takes it for.
+//! A shard's view of the wall clock.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use crate::base::{Bug, ClockGuard, Instant, KnownTime, Now, WallMs, planted};
 
-/// A shard's clock.
+/// The state used to detect wall clock jumps and persist the trusted time.
 #[derive(Debug)]
 pub(crate) struct ShardClock {
     pub(super) guard: Cell<ClockGuard>,
-    /// What time it is at least.
+    /// A lower bound on the current time.
     pub(super) known: Cell<KnownTime>,
-    /// How long the machine has slept since the start.
+    /// How long the machine has been suspended since startup.
     pub(super) asleep: Cell<Duration>,
-    /// When the file was last written, or that was tried, and what it says of a jump.
+    /// When a write of the clock file was last attempted.
     pub(super) tried: Cell<Option<Instant>>,
     pub(super) saved_held: Cell<Option<bool>>,
 }
 
 impl ShardClock {
-    /// Until the file is read the clock is believed.
+    /// Creates a clock that trusts the wall clock until the clock file is loaded.
     pub(crate) fn new(now: Now) -> ShardClock {
         ShardClock {
             guard: Cell::new(ClockGuard::start(now, None, true)),
@@ -30,7 +30,7 @@ impl ShardClock {
         }
     }
 
-    /// The time that age is counted by.
+    /// Returns the time used for age-based deletion.
     pub(crate) fn believed(&self, now: Now) -> WallMs {
         if planted(Bug::BelieveClockJump) { now.wall } else { self.guard.get().believed(now) }
     }

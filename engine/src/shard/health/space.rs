@@ -1,57 +1,57 @@
-//! Whether there is room on the disk: a floor below which producers are refused, and what may go on there.
+//! Admission control by free disk space.
 //!
-//! A file system that is full fails in the middle of things, so producers are refused before it is. What is
-//! left then is a reserve: for what they were told already (it still moves from the journal to segments),
-//! for commits, and for what gives space back.
+//! A full file system fails operations partway through, so produce requests are rejected once free space falls below a
+//! floor. The rest is reserved for copying acknowledged records from the journal to segments, for offset commits, and
+//! for operations that free space.
 //!
-//! | free bytes | producers | commits, groups | reads, deletes, retention | free pool | ballast |
+//! | Free space | Produce | Commits, groups | Reads, deletes, retention | Reusable files | Ballast file |
 //! |---|---|---|---|---|---|
-//! | from half above the floor on | yes | yes | yes | kept | kept |
-//! | from the floor on | yes | yes | hurried | given back | kept |
-//! | below it | refused | yes | yes | given back | kept |
-//! | below [`LAST_BYTES`] | refused | refused | yes | given back | given back |
+//! | at least 1.5 times the floor | yes | yes | yes | kept | kept |
+//! | at least the floor | yes | yes | expedited | deleted | kept |
+//! | below the floor | rejected | yes | yes | deleted | kept |
+//! | below [`CRITICAL_FREE_BYTES`] | rejected | rejected | yes | deleted | deleted |
 //!
-//! Each core judges for itself, by what it has let in, so one may refuse where another does not yet: what gives
-//! space back is hurried on all of them before.
+//! Each core decides from the bytes that it has admitted, so one core may reject appends before another. All cores
+//! therefore expedite deletion before the floor is reached.
 //!
-//! While the ballast is given up its bytes are free, and still nobody's but the reserve's: producers are refused below
-//! the floor *and* the ballast's size. Else they would spend it, and nothing would be left for the next time.
+//! While the ballast file is deleted, the floor rises by its size. Otherwise producers would consume that space and
+//! none could be released the next time.
 //!
-//! Producers come back only when there is a margin above the floor. Between two readings the machine counts
-//! what it lets in: no load is fast enough to write through the floor. An operation that failed for lack of
-//! space counts for more than a reading that says otherwise (a quota, inodes), for [`HOLD`].
+//! Produce requests resume only at a margin above the floor. Admitted bytes are counted between free-space checks, so
+//! no load can overshoot the floor. An operation that fails for lack of space overrides the checks for
+//! [`NO_SPACE_BACKOFF`], because a quota or the inodes may be exhausted.
 
 use std::time::Duration;
 
 use crate::base::Instant;
 use crate::io::DiskSpace;
 
-/// What is kept for the metadata, checkpoints and log starts alone, bytes; half of the floor if that is less.
+/// Free space reserved for metadata, checkpoints and log start offsets. It is capped at half the floor.
 pub const LAST_BYTES: u64 = 16 << 20;
 
-/// The floor that is chosen where none is set: this part of the file system, …
+/// The default floor is 1/N of the file system.
 const FLOOR_PART: u64 = 20;
 
-/// … and no more than this, bytes.
+/// The upper limit of the default floor.
 const FLOOR_BYTES_MAX: u64 = 1 << 30;
 
-/// How long producers are refused after an operation failed for lack of space although a reading finds some.
+/// How long produce requests are rejected after an operation fails for lack of space, even if space appears free.
 pub const HOLD: Duration = Duration::from_secs(2);
 
-/// How long it is said that producers are refused after one was: a load that comes in bursts is refused between two
-/// readings only, and each of these says that there is room.
+/// How long low space is reported after a produce request is rejected. A bursty load may be rejected only between two
+/// checks, each of which finds enough space.
 const TOLD: Duration = Duration::from_secs(10);
 
-/// A ballast takes at most this part of a file system (one over this number): a smaller one has none.
+/// No ballast file is created if it would take more than 1/N of the file system.
 const BALLAST_PART: u64 = 4;
 
-/// What bounds the use of a file system.
+/// Limits on the use of disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SpaceLimits {
-    /// Free bytes below which producers are refused: 0 never refuses, `None` is 5 % of the file system, 1 GiB
-    /// at most.
+    /// The free bytes below which produce requests are rejected. 0 disables the limit. `None` means 5% of the file
+    /// system, up to 1 GiB.
     pub floor: Option<u64>,
-    /// Bytes of the file that is given up when nothing else is left; 0 keeps none.
+    /// The size of the ballast file, which is deleted to free space when the disk is full. 0 disables it.
     pub ballast: u64,
     /// How many shards share the file system, at least 1.
     pub shards: u16,
@@ -64,60 +64,60 @@ impl Default for SpaceLimits {
 }
 
 impl SpaceLimits {
-    /// The floor on a file system of this size, bytes.
+    /// Returns the floor in bytes for a file system of `total` bytes.
     #[must_use]
     pub fn floor_of(&self, total: u64) -> u64 {
         self.floor.unwrap_or((total / FLOOR_PART).min(FLOOR_BYTES_MAX))
     }
 
-    /// Whether a start gives the ballast up before it does anything else.
+    /// Whether space is so low that startup must delete the ballast file first.
     #[must_use]
     pub fn starts_light(&self, disk: DiskSpace) -> bool {
         disk.free < self.floor_of(disk.total).max(LAST_BYTES)
     }
 }
 
-/// For whom an append is.
+/// The kind of append, which determines how much free space it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     /// A producer's records.
     Produce,
-    /// What the broker itself remembers: commits and groups.
+    /// The broker's own records, such as offset commits and group metadata.
     Commit,
 }
 
-/// What there is room for.
+/// Which operations the free disk space allows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum SpaceLevel {
-    /// Everything.
+    /// All operations are allowed.
     #[default]
     Plenty,
-    /// Not for producers.
+    /// Produce requests are rejected.
     Low,
-    /// Only for what gives space back.
+    /// Only writes that free space are allowed.
     Out,
 }
 
-/// The machine. Takes readings, failures and what is let in; says what there is room for.
+/// A state machine that derives the [`SpaceLevel`] from free-space checks, failed operations and admitted bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Space {
     limits: SpaceLimits,
     disk: Option<DiskSpace>,
     level: SpaceLevel,
-    /// Bytes let in that no reading has seen.
+    /// Admitted bytes that the last check did not include.
     spent: u64,
-    /// A producer was refused since the last reading.
+    /// Whether a produce request was rejected since the last check.
     short: bool,
-    /// Until then it is said that producers are refused.
+    /// Low space is reported until this time.
     told_until: Option<Instant>,
-    /// Bytes that the ballast has; `None` until that is known.
+    /// The size of the ballast file, if known.
     ballast: Option<u64>,
-    /// Not before this may producers come back.
+    /// Produce requests are rejected at least until this time.
     held: Option<Instant>,
 }
 
 impl Space {
-    /// Until the first reading there is room for everything.
+    /// Creates a tracker that admits everything until the first check.
     pub(crate) fn new(limits: SpaceLimits) -> Space {
         Space {
             limits,
@@ -131,38 +131,38 @@ impl Space {
         }
     }
 
-    /// Other limits from the next reading on.
+    /// Sets new limits. The level is recomputed at the next check.
     pub(crate) fn set_limits(&mut self, limits: SpaceLimits) {
         self.limits = limits;
     }
 
-    /// What there is room for.
+    /// The current space level.
     pub(crate) fn level(&self) -> SpaceLevel {
         self.level
     }
 
-    /// What is said of it: also that producers are refused who come in bursts.
+    /// The level for logs and metrics, which stays low for a while after a burst was rejected.
     pub(crate) fn told(&self) -> SpaceLevel {
         if self.told_until.is_some() { self.level.max(SpaceLevel::Low) } else { self.level }
     }
 
-    /// Whether producers are refused, or may be by another shard: what is deleted must go, and nothing is kept for
-    /// speed.
+    /// Whether this shard rejects produce requests or another shard might. Deleted files must then be released promptly
+    /// instead of being kept for reuse.
     pub(crate) fn is_tight(&self) -> bool {
         self.level != SpaceLevel::Plenty || self.free() < self.floor() + self.floor() / 2
     }
 
-    /// Free bytes by the last reading; 0 before the first.
+    /// The free bytes at the last check, or 0 before the first.
     pub(crate) fn free(&self) -> u64 {
         self.disk.map_or(0, |disk| disk.free)
     }
 
-    /// A shard's share of the free bytes; without a bound before the first reading.
+    /// One shard's share of the free bytes. It is unlimited before the first check.
     pub(crate) fn share(&self) -> u64 {
         self.disk.map_or(u64::MAX, |disk| disk.free / u64::from(self.limits.shards.max(1)))
     }
 
-    /// Free bytes below which producers are refused; 0 before the first reading.
+    /// The free bytes below which produce requests are rejected, or 0 before the first check.
     pub(crate) fn floor(&self) -> u64 {
         match self.limit() {
             0 => 0,
@@ -170,12 +170,12 @@ impl Space {
         }
     }
 
-    /// The floor while the ballast is there.
+    /// The floor that applies while the ballast file exists.
     fn limit(&self) -> u64 {
         self.disk.map_or(0, |disk| self.limits.floor_of(disk.total))
     }
 
-    /// Bytes that the ballast should have.
+    /// The target size of the ballast file.
     fn ballast_wanted(&self) -> u64 {
         let wanted = self.limits.ballast;
         if self.disk.is_some_and(|disk| disk.total / BALLAST_PART < wanted) { 0 } else { wanted }
@@ -185,23 +185,23 @@ impl Space {
         self.ballast.map_or(0, |bytes| self.ballast_wanted().saturating_sub(bytes))
     }
 
-    /// Whether it matters with so little space if the ballast is there.
+    /// Whether space is low enough for the size of the ballast file to affect admission.
     pub(crate) fn asks_for_ballast(&self, disk: DiskSpace) -> bool {
         let floor = self.limits.floor_of(disk.total);
         self.limits.ballast > 0 && disk.free < floor + floor / 8 + 2 * self.limits.ballast
     }
 
-    /// The ballast has so many bytes; `None` where that does not matter.
+    /// Records the size of the ballast file, or `None` if it was not checked.
     pub(crate) fn know_ballast(&mut self, bytes: Option<u64>) {
         self.ballast = bytes;
     }
 
-    /// The space that there is now. `unwritten` bytes were let in and are not in their segments yet.
+    /// Applies a free-space check. `unwritten` is the number of admitted bytes not yet written to segments.
     pub(crate) fn read(&mut self, now: Instant, disk: DiskSpace, unwritten: u64) {
         self.disk = Some(disk);
         self.spent = unwritten;
         let left = self.left();
-        let back = self.held.is_none_or(|until| now >= until);
+        let may_resume = self.held.is_none_or(|until| now >= until);
         let refused = std::mem::take(&mut self.short);
         if refused {
             self.told_until = Some(now.after(TOLD));
@@ -212,7 +212,7 @@ impl Space {
         let enough = self.floor() + if near { self.margin() } else { 0 };
         self.level = if left < self.last() {
             SpaceLevel::Out
-        } else if left < enough || !back {
+        } else if left < enough || !may_resume {
             SpaceLevel::Low
         } else {
             self.held = None;
@@ -220,47 +220,48 @@ impl Space {
         };
     }
 
-    /// An operation failed for lack of space.
+    /// Records that an operation failed for lack of space.
     pub(crate) fn failed(&mut self, now: Instant) {
         self.held = Some(now.after(HOLD));
         self.level = self.level.max(SpaceLevel::Low);
     }
 
-    /// Whether there is room for `bytes` more.
+    /// Whether there is space for an append of `bytes`.
     pub(crate) fn has(&self, purpose: Purpose, bytes: u64) -> bool {
-        let (worst, least) = match purpose {
+        let (worst, reserve) = match purpose {
             Purpose::Produce => (SpaceLevel::Plenty, self.floor()),
             Purpose::Commit => (SpaceLevel::Low, self.last()),
         };
         let Some(disk) = self.disk.filter(|_| self.floor() > 0) else { return self.level <= worst };
-        // The other shards count for themselves: each has its share.
-        let share = disk.free.saturating_sub(least) / u64::from(self.limits.shards);
+        // Shards count independently, so each may use only its share.
+        let share = disk.free.saturating_sub(reserve) / u64::from(self.limits.shards);
         self.level <= worst && self.spent + bytes <= share
     }
 
-    /// Somebody was told that there is no room.
+    /// Records that an append was rejected for lack of space.
     pub(crate) fn refused(&mut self, purpose: Purpose) {
         self.short |= purpose == Purpose::Produce;
     }
 
-    /// These bytes were let in.
+    /// Records admitted bytes.
     pub(crate) fn spend(&mut self, bytes: u64) {
         self.spent += bytes;
     }
 
-    /// The size that the ballast should get, if it is to change; `held` is the one that it has.
-    pub(crate) fn ballast(&self, held: u64) -> Option<u64> {
+    /// Returns the new size for a ballast file of `current` bytes, or `None` if it should not change.
+    pub(crate) fn ballast(&self, current: u64) -> Option<u64> {
         let wanted = self.ballast_wanted();
         let disk = self.disk?;
-        let least = self.last().max(LAST_BYTES.min(wanted));
-        if held > 0 && (disk.free < least || self.level == SpaceLevel::Out || held != wanted) {
+        let reserve = self.last().max(LAST_BYTES.min(wanted));
+        if current > 0 && (disk.free < reserve || self.level == SpaceLevel::Out || current != wanted) {
             return Some(0);
         }
-        let room = self.limit() + self.margin() + wanted + least;
-        (held == 0 && wanted > 0 && self.level == SpaceLevel::Plenty && self.left() >= room).then_some(wanted)
+        let required = self.limit() + self.margin() + wanted + reserve;
+        (current == 0 && wanted > 0 && self.level == SpaceLevel::Plenty && self.left() >= required)
+            .then_some(wanted)
     }
 
-    /// Free bytes without those that are let in already, by all shards if they are like this one.
+    /// The free bytes minus the admitted bytes, assuming that every shard has admitted as much as this one.
     fn left(&self) -> u64 {
         self.free().saturating_sub(self.spent * u64::from(self.limits.shards))
     }
@@ -269,7 +270,7 @@ impl Space {
         LAST_BYTES.min(self.limit() / 2)
     }
 
-    /// So that the last deleted segment does not let producers in for one more batch.
+    /// Hysteresis, so that deleting one segment does not readmit producers for just one more batch.
     fn margin(&self) -> u64 {
         self.limit() / 8
     }
@@ -302,9 +303,9 @@ mod tests {
     }
 
     #[test]
-    fn producers_are_refused_below_the_floor_and_commits_below_the_last_bytes() {
+    fn rejects_produce_below_the_floor_and_commits_below_the_critical_level() {
         let mut space = space(80 * MIB, 0, 1);
-        assert!(take(&mut space, Purpose::Produce, MIB), "nothing is known yet");
+        assert!(take(&mut space, Purpose::Produce, MIB), "before the first check");
         assert_eq!(read(&mut space, 0, 80 * MIB), SpaceLevel::Plenty);
         assert_eq!(read(&mut space, 1, 80 * MIB - 1), SpaceLevel::Low);
         assert!(!take(&mut space, Purpose::Produce, 1) && take(&mut space, Purpose::Commit, MIB));
@@ -314,22 +315,22 @@ mod tests {
     }
 
     #[test]
-    fn what_gives_space_back_is_hurried_before_the_first_shard_refuses() {
+    fn deletion_is_expedited_before_any_shard_rejects() {
         let (mut quiet, mut busy) = (space(80 * MIB, 0, 2), space(80 * MIB, 0, 2));
-        assert!(!quiet.is_tight(), "nothing is known yet");
+        assert!(!quiet.is_tight(), "before the first check");
         assert_eq!(read(&mut quiet, 0, 120 * MIB), SpaceLevel::Plenty);
         assert!(!quiet.is_tight());
         busy.read(at(1), DiskSpace { free: 100 * MIB, total: TOTAL }, 15 * MIB);
         assert_eq!(busy.level(), SpaceLevel::Low);
         assert_eq!(read(&mut quiet, 1, 100 * MIB), SpaceLevel::Plenty);
         assert!(quiet.is_tight() && busy.is_tight());
-        let mut boundless = space(0, 0, 2);
-        assert_eq!(read(&mut boundless, 2, 0), SpaceLevel::Plenty);
-        assert!(!boundless.is_tight());
+        let mut unlimited = space(0, 0, 2);
+        assert_eq!(read(&mut unlimited, 2, 0), SpaceLevel::Plenty);
+        assert!(!unlimited.is_tight());
     }
 
     #[test]
-    fn producers_come_back_with_a_margin_above_the_floor() {
+    fn produce_resumes_at_a_margin_above_the_floor() {
         let mut space = space(80 * MIB, 0, 1);
         read(&mut space, 0, 79 * MIB);
         assert_eq!(read(&mut space, 1, 80 * MIB), SpaceLevel::Low);
@@ -339,30 +340,30 @@ mod tests {
     }
 
     #[test]
-    fn no_load_writes_through_the_floor_between_two_readings() {
+    fn appends_cannot_overshoot_the_floor_between_checks() {
         let mut space = space(80 * MIB, 0, 2);
         read(&mut space, 0, 100 * MIB);
-        assert!(take(&mut space, Purpose::Produce, 10 * MIB), "its half");
+        assert!(take(&mut space, Purpose::Produce, 10 * MIB), "this shard's half");
         assert!(!take(&mut space, Purpose::Produce, 1));
         assert!(take(&mut space, Purpose::Commit, MIB));
-        // What is not in its segment yet counts at the next reading too.
+        // Bytes not yet written to a segment still count at the next check.
         space.read(at(1), DiskSpace { free: 100 * MIB, total: TOTAL }, 6 * MIB);
         assert_eq!(space.level(), SpaceLevel::Plenty);
         assert!(take(&mut space, Purpose::Produce, 4 * MIB) && !take(&mut space, Purpose::Produce, 1));
-        // Who was refused within the margin is not let in again by each reading.
+        // After a rejection within the margin, the next check does not readmit producers.
         space.refused(Purpose::Produce);
         space.read(at(2), DiskSpace { free: 100 * MIB, total: TOTAL }, 6 * MIB);
         assert_eq!(space.level(), SpaceLevel::Low);
         space.read(at(3), DiskSpace { free: 100 * MIB, total: TOTAL }, 5 * MIB);
         assert_eq!(space.level(), SpaceLevel::Plenty);
-        // Far above it that was a burst.
+        // Far above the floor, a rejection only indicates a burst.
         space.refused(Purpose::Produce);
         space.read(at(4), DiskSpace { free: 1000 * MIB, total: TOTAL }, 5 * MIB);
         assert_eq!(space.level(), SpaceLevel::Plenty);
     }
 
     #[test]
-    fn a_failure_counts_for_more_than_a_reading_for_a_while() {
+    fn no_space_error_temporarily_overrides_checks() {
         for floor in [80 * MIB, 0] {
             let mut space = space(floor, 0, 1);
             read(&mut space, 0, 1000 * MIB);
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn the_floor_is_a_part_of_the_file_system_unless_it_is_set() {
+    fn floor_defaults_to_a_fraction_of_the_file_system() {
         let auto = SpaceLimits::default();
         assert_eq!(auto.floor_of(256 * MIB), 256 * MIB / 20);
         assert_eq!(auto.floor_of(1 << 40), 1 << 30);
@@ -386,19 +387,19 @@ mod tests {
     }
 
     #[test]
-    fn the_ballast_goes_last_and_comes_back_only_where_it_leaves_room() {
+    fn ballast_is_released_last_and_recreated_only_with_enough_space() {
         let mut space = space(80 * MIB, 64 * MIB, 1);
-        assert_eq!(space.ballast(0), None, "nothing is known yet");
+        assert_eq!(space.ballast(0), None, "before the first check");
         read(&mut space, 0, 169 * MIB);
-        assert_eq!(space.ballast(0), None, "producers would soon be refused for it");
+        assert_eq!(space.ballast(0), None, "the ballast would leave too little space");
         read(&mut space, 1, 170 * MIB);
         assert_eq!((space.ballast(0), space.ballast(64 * MIB)), (Some(64 * MIB), None));
-        assert_eq!(space.ballast(32 * MIB), Some(0), "another size was set");
+        assert_eq!(space.ballast(32 * MIB), Some(0), "the configured size changed");
         read(&mut space, 2, 79 * MIB);
         assert_eq!((space.ballast(0), space.ballast(64 * MIB)), (None, None));
         read(&mut space, 3, 15 * MIB);
         assert_eq!(space.ballast(64 * MIB), Some(0));
-        // Without a floor too, and not in turns.
+        // The ballast is also released without a floor, and is not immediately recreated.
         let mut space = Space::new(SpaceLimits { floor: Some(0), ballast: 64 * MIB, shards: 1 });
         read(&mut space, 0, 15 * MIB);
         assert_eq!(space.ballast(64 * MIB), Some(0));
@@ -407,24 +408,24 @@ mod tests {
     }
 
     #[test]
-    fn what_the_ballast_gave_back_is_not_for_producers() {
+    fn producers_cannot_use_released_ballast_space() {
         let mut space = space(80 * MIB, 64 * MIB, 1);
         space.know_ballast(Some(64 * MIB));
         assert_eq!(read(&mut space, 0, 79 * MIB), SpaceLevel::Low);
-        // It is given up: its bytes are free now.
+        // The ballast file is deleted, which frees its bytes.
         space.know_ballast(Some(0));
         assert_eq!(read(&mut space, 1, 143 * MIB), SpaceLevel::Low);
         assert!(!take(&mut space, Purpose::Produce, 1) && take(&mut space, Purpose::Commit, 1));
         assert_eq!(space.floor(), 144 * MIB);
         assert_eq!(read(&mut space, 2, 153 * MIB), SpaceLevel::Low);
         assert_eq!(read(&mut space, 3, 154 * MIB), SpaceLevel::Plenty);
-        // A file system that is too small for it has none, and owes none.
+        // A file system too small for the ballast has none, and its floor is not raised.
         space.read(at(4), DiskSpace { free: 90 * MIB, total: 255 * MIB }, 0);
         assert_eq!((space.level(), space.ballast(0)), (SpaceLevel::Plenty, None));
     }
 
     #[test]
-    fn it_is_told_that_producers_are_refused_between_two_readings() {
+    fn rejections_between_checks_are_reported() {
         let mut space = space(80 * MIB, 0, 1);
         read(&mut space, 0, 200 * MIB);
         assert!(!take(&mut space, Purpose::Produce, 121 * MIB));
@@ -438,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_floor_nothing_is_refused_before_the_disk_does() {
+    fn zero_floor_admits_appends_until_the_disk_is_full() {
         let mut space = space(0, 0, 1);
         assert_eq!(read(&mut space, 0, 1), SpaceLevel::Plenty);
         assert!(take(&mut space, Purpose::Produce, 10 * MIB) && take(&mut space, Purpose::Commit, 10 * MIB));

@@ -1,64 +1,64 @@
-//! What a shard does about the space on its disk: reads it, gives back what it can, tells of failures.
+//! Polls the free disk space, releases space when it is low, and logs changes of the space level.
 
 use super::space::{Space, SpaceLevel, SpaceLimits};
 use crate::base::{CoreId, Now};
 use crate::io::{Disk, DiskError, DiskFault, DiskResult, DiskSpace, FileName, Open};
 use crate::shard::state::Shard;
 
-/// Holds nothing; it is there to be given up.
+/// The ballast file holds no data. It reserves space that can be released when the disk is full.
 const BALLAST: &str = "ballast";
 
 impl<D: Disk> Shard<D> {
-    /// How much space the file system has.
+    /// Returns the file system's total and free space.
     ///
     /// # Errors
-    /// The disk's.
+    /// The file system could not be queried.
     pub async fn disk_space(&self) -> DiskResult<DiskSpace> {
         self.inner.disk.space().await
     }
 
-    /// Other limits of the disk's space, from the next look on.
+    /// Sets new disk space limits, which apply from the next check.
     pub fn set_space_limits(&self, limits: SpaceLimits) {
         self.inner.state.borrow_mut().health.space.set_limits(limits);
     }
 
-    /// What there is room for.
+    /// Returns which operations the free disk space allows.
     #[must_use]
     pub fn space_level(&self) -> SpaceLevel {
         self.inner.state.borrow().health.space_level()
     }
 
-    /// Whether what is deleted must go from the disk soon.
+    /// Whether space is low enough that deleted files must be released promptly.
     #[must_use]
     pub fn is_tight_of_space(&self) -> bool {
         self.inner.state.borrow().health.is_tight_of_space()
     }
 
-    /// Reads how much space there is.
+    /// Queries the free space and updates the space level.
     ///
     /// # Errors
-    /// The disk's. The space is judged by the last reading then.
+    /// The file system could not be queried. The previous result stays in effect.
     pub async fn read_space(&self, now: Now) -> DiskResult<SpaceLevel> {
         let disk = self.inner.disk.space().await?;
-        let matters = self.inner.state.borrow().health.space.asks_for_ballast(disk);
-        let ballast = if matters { self.ballast_bytes().await.ok() } else { None };
+        let needs_ballast_size = self.inner.state.borrow().health.space.asks_for_ballast(disk);
+        let ballast = if needs_ballast_size { self.ballast_bytes().await.ok() } else { None };
         let mut guard = self.inner.state.borrow_mut();
         let state = &mut *guard;
         state.health.space.know_ballast(ballast);
         let unwritten = state.tails.unwritten() + state.frame.bytes();
         state.health.space.read(now.mono, disk, unwritten as u64);
-        let told = state.health.space.told();
-        if std::mem::replace(&mut state.health.space_told, told) != told {
+        let reported = state.health.space.told();
+        if std::mem::replace(&mut state.health.space_told, reported) != reported {
             tell(self.inner.core, &state.health.space);
         }
         Ok(state.health.space.level())
     }
 
-    /// As [`Shard::read_space`], and gives back what is kept only for speed when there is little. Call it a few
-    /// times a second, one at a time.
+    /// Runs [`Shard::refresh_disk_space`], deletes reusable segment files if space is low, and maintains the ballast
+    /// file. Call it a few times a second, never concurrently.
     ///
     /// # Errors
-    /// The disk's. The next call goes on.
+    /// A disk operation failed. The next call retries.
     pub async fn look_at_space(&self, now: Now) -> DiskResult<()> {
         self.read_space(now).await?;
         if self.is_tight_of_space() {
@@ -67,7 +67,7 @@ impl<D: Disk> Shard<D> {
         if self.inner.core == CoreId(0) { self.tend_ballast().await } else { Ok(()) }
     }
 
-    /// Learns that an operation failed; whether that was for lack of space.
+    /// Returns whether `error` was caused by lack of space. If so, produce requests are rejected for a while.
     pub(crate) fn is_out_of_space(&self, error: &DiskError) -> bool {
         let out = error.fault == DiskFault::NoSpace;
         if out {
@@ -79,7 +79,7 @@ impl<D: Disk> Shard<D> {
         out
     }
 
-    /// Bytes of the ballast that lies on the disk: core 0 has made it, the others look.
+    /// Returns the size of the ballast file. Core 0 manages the file and caches its size. Other cores check the disk.
     async fn ballast_bytes(&self) -> DiskResult<u64> {
         if let Some(bytes) = self.inner.state.borrow().health.ballast {
             return Ok(bytes);
@@ -92,23 +92,26 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Gives the ballast up, or takes it again.
+    /// Deletes or recreates the ballast file according to the free space.
     async fn tend_ballast(&self) -> DiskResult<()> {
         let disk = &self.inner.disk;
-        let held = self.inner.state.borrow().health.ballast;
-        if let Some(held) = held
-            && self.inner.state.borrow().health.space.ballast(held).is_none()
+        let current = self.inner.state.borrow().health.ballast;
+        if let Some(current) = current
+            && self.inner.state.borrow().health.space.ballast(current).is_none()
         {
             return Ok(());
         }
         let name = FileName::new(BALLAST);
-        let held = self.ballast_bytes().await?;
-        let wanted = self.inner.state.borrow().health.space.ballast(held);
+        let current = self.ballast_bytes().await?;
+        let wanted = self.inner.state.borrow().health.space.ballast(current);
         match wanted {
             None => {}
             Some(0) => {
                 disk.remove(&name).await?;
-                tracing::warn!(bytes = held, "the ballast was given up: it comes back when there is space");
+                tracing::warn!(
+                    bytes = current,
+                    "deleted the ballast file to release its disk space; it is recreated when enough space is free"
+                );
             }
             Some(bytes) => {
                 let file = disk.open(&name, Open::OrCreate).await?;
@@ -118,7 +121,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
         }
-        self.inner.state.borrow_mut().health.ballast = Some(wanted.unwrap_or(held));
+        self.inner.state.borrow_mut().health.ballast = Some(wanted.unwrap_or(current));
         Ok(())
     }
 }
@@ -126,13 +129,18 @@ impl<D: Disk> Shard<D> {
 fn tell(core: CoreId, space: &Space) {
     let (core, free, floor) = (core.0, space.free(), space.floor());
     match space.told() {
-        SpaceLevel::Plenty => tracing::info!(core, free, floor, "there is space again: producers are served"),
+        SpaceLevel::Plenty => tracing::info!(
+            core,
+            free,
+            floor,
+            "free disk space has recovered; accepting produce requests again"
+        ),
         SpaceLevel::Low => {
             tracing::error!(
                 core,
                 free,
                 floor,
-                "the disk is nearly full: producers are refused until there is space"
+                "the disk is nearly full and produce requests are refused; free disk space or reduce retention"
             );
         }
         SpaceLevel::Out => {
@@ -140,7 +148,7 @@ fn tell(core: CoreId, space: &Space) {
                 core,
                 free,
                 floor,
-                "the disk is full: commits are refused too until there is space"
+                "the disk is full and produce requests and offset commits are refused; free disk space or reduce retention"
             );
         }
     }

@@ -6,7 +6,7 @@ use crate::io::Disk;
 use crate::shard::state::Shard;
 
 impl<D: Disk> Shard<D> {
-    /// What a partition's log holds; `None` if the shard does not host it.
+    /// Returns a partition's log statistics, or `None` if the shard does not host it.
     #[must_use]
     pub fn log_stats(&self, key: PartitionKey) -> Option<LogStats> {
         let state = self.inner.state.borrow();
@@ -21,7 +21,7 @@ impl<D: Disk> Shard<D> {
         })
     }
 
-    /// Counters since the start.
+    /// Returns the current values of the shard's counters and gauges.
     #[must_use]
     pub fn stats(&self) -> ShardStats {
         let state = self.inner.state.borrow();

@@ -1,13 +1,14 @@
-//! Which aborted transactions touch what a reader of committed records is given.
+//! Finds the aborted transactions that overlap the batches returned to a `read_committed` consumer.
 //!
-//! | where the marker lies | who knows |
+//! | Location of the abort marker | Source |
 //! |---|---|
-//! | near the end of the log | the partition's producers, in memory |
-//! | in the active segment | the end of its `.txnindex`, in memory, and what is written of that |
+//! | near the end of the log | the producer state in memory |
+//! | in the active segment | its `.txnindex`, partly on disk and partly buffered in memory |
 //! | in a closed segment | its `.txnindex` |
 //!
-//! A reader who is not told shows records that never counted. So a `.txnindex` is no hint, as the other indexes are: its length and
-//! its sums are known, its entries are held against the segment, and where it does not hold the segment is read instead ([`Shard::producers_at`]).
+//! A missing entry would make the consumer deliver aborted records, so unlike the other indexes the `.txnindex` is not
+//! just a hint. Its length and checksums are known, and its entries are checked against the segment's offset range. If
+//! a check fails, the entries are rebuilt from the segment ([`Shard::producers_at`]).
 
 use super::fetched::FetchError;
 use crate::base::{Bug, Offset, PartitionKey, planted};
@@ -18,11 +19,11 @@ use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
 use crate::shard::state::Shard;
 
-/// The part of an index that is on the disk.
+/// The part of a segment's transaction index that is on disk.
 #[derive(PartialEq, Eq, Debug)]
 struct OnDisk {
     base: Offset,
-    /// The offset behind the segment; `None` while it is active.
+    /// The segment's end offset (exclusive), or `None` for the active segment.
     end: Option<Offset>,
     index: AbortedIndex,
 }
@@ -39,11 +40,11 @@ impl<D: Disk> Drop for TendGuard<'_, D> {
     }
 }
 
-/// Collects what touches `from..end`, from entries that come in the order of their markers.
+/// Collects the aborted transactions that overlap `from..end`. Entries must be visited in marker order.
 struct Found {
     from: Offset,
     end: Offset,
-    /// Every marker below was visited.
+    /// All markers below this offset have been visited.
     next: Offset,
     transactions: Vec<AbortedTxn>,
 }
@@ -53,7 +54,7 @@ impl Found {
         Found { from, end, next: from, transactions: Vec::new() }
     }
 
-    /// False if nothing that follows can touch it.
+    /// Collects the transaction if it overlaps the range. Returns false once no later transaction can overlap it.
     fn visit(&mut self, transaction: AbortedTxn) -> bool {
         if transaction.last < self.next {
             return true;
@@ -68,12 +69,12 @@ impl Found {
 }
 
 impl<D: Disk> Partition<D> {
-    /// Whether memory knows what was aborted by every marker from `from` on.
+    /// Whether the producer state in memory includes every transaction with an abort marker at or after `from`.
     pub(super) fn knows_aborted(&self, from: Offset) -> bool {
         from >= self.producers.ends_known_from() || self.has_none_written()
     }
 
-    /// Whether no segment holds the end of an aborted transaction.
+    /// Whether the transaction indexes of all segments are empty.
     fn has_none_written(&self) -> bool {
         self.aborted.is_empty() && self.segment.index.aborted.is_empty()
     }
@@ -85,7 +86,7 @@ impl<D: Disk> Partition<D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The aborted transactions that touch `from..end`, ascending by their markers, if memory knows all of them.
+    /// Returns the aborted transactions that overlap `from..end` in marker order, or `None` if that needs a disk read.
     pub(crate) fn aborted_now(
         &self,
         key: PartitionKey,
@@ -104,7 +105,8 @@ impl<D: Disk> Shard<D> {
         Some(found.transactions)
     }
 
-    /// The same, from wherever that is known. It holds for a partition whose revision is the same afterwards.
+    /// Returns the aborted transactions that overlap `from..end`, reading transaction indexes if necessary. The result
+    /// is valid only if the partition's revision did not change during the call.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -135,7 +137,7 @@ impl<D: Disk> Shard<D> {
         Ok(found.transactions)
     }
 
-    /// The first index on the disk that may have markers from `next` on, as far as memory does not know them.
+    /// Returns the first index on disk that may have markers at or after `next` which are not in memory.
     fn next_on_disk(&self, key: PartitionKey, next: Offset) -> Result<Option<OnDisk>, FetchError> {
         let partition = self.hosted(key)?;
         let known_from = partition.producers.ends_known_from();
@@ -151,7 +153,7 @@ impl<D: Disk> Shard<D> {
         Ok(closed.or(is_wanted.then_some(active)))
     }
 
-    /// Goes through an index from the first entry on that may matter. False if nothing behind it does.
+    /// Scans a transaction index from its first relevant entry. Returns false if later indexes need not be scanned.
     async fn visit_index(
         &self,
         key: PartitionKey,
@@ -162,7 +164,7 @@ impl<D: Disk> Shard<D> {
         match self.visit_file(key, part, found).await {
             Err(error) if error.fault == DiskFault::Timeout => Err(error.into()),
             Err(error) => {
-                tracing::warn!(partition = %key, %error, "an index of aborted transactions does not hold: its segment is read instead");
+                tracing::warn!(partition = %key, %error, "transaction index is corrupt or unreadable; scanning its segment instead");
                 found.transactions.truncate(before.0);
                 found.next = before.1;
                 let end = part.end.unwrap_or(self.hosted(key)?.written.end());
@@ -174,8 +176,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Rewrites the `.txnindex` of a closed segment, so that later fetches need not read the whole segment again. The checksums in
-    /// the checkpoint decide whether the reconstructed entries are the original ones.
+    /// Rewrites the `.txnindex` of a closed segment, so that later fetches need not read the whole segment again. The
+    /// checksums in the checkpoint decide whether the reconstructed entries are the original ones.
     async fn restore_index(&self, key: PartitionKey, part: &OnDisk, producers: &ProducerTable) {
         let mut bytes = Vec::new();
         producers.aborted_from(part.base).for_each(|transaction| transaction.write(&mut bytes));
@@ -191,7 +193,7 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let Some(slot) = self.tend(key) else { return };
-        let _tending = TendGuard { shard: self, slot };
+        let _guard = TendGuard { shard: self, slot };
         let file = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));
         match self.inner.disk.replace(&file, bytes).await {
             Ok(()) => tracing::info!(%file, "restored a transaction index from its segment"),
@@ -208,24 +210,24 @@ impl<D: Disk> Shard<D> {
     ) -> Result<bool, DiskError> {
         let revision = self.inner.state.borrow().by_key(key).map_or(0, |partition| partition.revision);
         let file = self.handle(key, revision, part.base, SegmentFile::TxnIndex).await?;
-        let unsound = || {
+        let corrupt_index = || {
             let name = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));
             DiskError::found(DiskOp::Read, name)
         };
         let read = async |group: usize, entries: usize| {
             let bytes = (entries * AbortedTxn::BYTES).next_multiple_of(BLOCK);
             let chunk = self.inner.disk.read(&file, (group * AbortedTxn::GROUP_BYTES) as u64, bytes).await?;
-            chunk.get(..entries * AbortedTxn::BYTES).map(<[u8]>::to_vec).ok_or_else(unsound)
+            chunk.get(..entries * AbortedTxn::BYTES).map(<[u8]>::to_vec).ok_or_else(corrupt_index)
         };
-        // The last group that begins with a marker below `from`, or the first. Only the entry that it ends on can lead too far, and that is
-        // checked with its group.
+        // Binary search for the last group that starts with a marker below `found.next`, or else the first group. Only
+        // the entry on which the search ends can make it overshoot, and that entry is verified with its group below.
         let groups = part.index.entries.div_ceil(GROUP_ENTRIES);
-        let (mut group, mut behind) = (0, groups);
-        while group + 1 < behind {
-            let middle = usize::midpoint(group, behind);
+        let (mut group, mut upper) = (0, groups);
+        while group + 1 < upper {
+            let middle = usize::midpoint(group, upper);
             match AbortedTxn::read(&read(middle, 1).await?).last < found.next {
                 true => group = middle,
-                false => behind = middle,
+                false => upper = middle,
             }
         }
         let mut last = part.base.plus(-1);
@@ -233,12 +235,12 @@ impl<D: Disk> Shard<D> {
             let entries = GROUP_ENTRIES.min(part.index.entries - group * GROUP_ENTRIES);
             let entries = read(group, entries).await?;
             if !part.index.sums.holds(group, &entries) {
-                return Err(unsound());
+                return Err(corrupt_index());
             }
             for transaction in entries.chunks_exact(AbortedTxn::BYTES).map(AbortedTxn::read) {
-                let sound = transaction.first < transaction.last && transaction.last > last;
-                if !sound || part.end.is_some_and(|end| transaction.last >= end) {
-                    return Err(unsound());
+                let is_valid = transaction.first < transaction.last && transaction.last > last;
+                if !is_valid || part.end.is_some_and(|end| transaction.last >= end) {
+                    return Err(corrupt_index());
                 }
                 last = transaction.last;
                 if !found.visit(transaction) {

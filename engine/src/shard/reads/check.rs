@@ -1,7 +1,7 @@
-//! Checks what was read from a segment, in steps.
+//! Verifies batches read from a segment, yielding to other tasks between steps.
 //!
-//! A commit goes through its core several times one after the other, and each time waits for whatever that is busy with. The checksums
-//! of one answer of 1 MiB take as long as a whole commit does.
+//! A group commit needs the core several times in succession, and each time waits for the running task to yield.
+//! Checksumming a 1 MiB fetch response at once would take as long as a whole commit.
 
 use smallvec::SmallVec;
 
@@ -13,11 +13,12 @@ use crate::log::intact::{self, Checked, Expectation, Stop};
 use crate::record::HEADER_BYTES;
 use crate::shard::state::Shard;
 
-/// Bytes that are checked at a time, unless one batch has more: about a turn's work.
+/// Bytes verified between yields, about one scheduling turn of work. A larger batch is verified in one step.
 const STEP_BYTES: usize = 128 * 1024;
 
 impl<D: Disk> Shard<D> {
-    /// How far a run of whole batches, with the position and the first offset of the first, is what the log vouches for.
+    /// Verifies `bytes` of complete batches that begin at file position `start` and offset `next`. Returns the valid
+    /// prefix.
     pub(super) async fn check_run(
         &self,
         slices: &[Slice<D::Chunk>],
@@ -46,14 +47,14 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// A row of slices without its first `bytes`.
+/// Returns the slices without their first `bytes` bytes.
 fn behind<C: std::ops::Deref<Target = [u8]>>(slices: &[Slice<C>], mut bytes: usize) -> SmallVec<[&[u8]; 8]> {
     let mut rest = SmallVec::new();
     for slice in slices {
-        let passed = bytes.min(slice.len());
-        bytes -= passed;
-        if passed < slice.len() {
-            rest.push(&slice[passed..]);
+        let skipped = bytes.min(slice.len());
+        bytes -= skipped;
+        if skipped < slice.len() {
+            rest.push(&slice[skipped..]);
         }
     }
     rest

@@ -1,4 +1,4 @@
-//! What a read gives, or why it cannot.
+//! Results and errors of partition reads.
 
 use smallvec::SmallVec;
 
@@ -9,48 +9,48 @@ use crate::log::index::AbortedTxn;
 use crate::log::scan::Damaged;
 use crate::partition::hosted::Partition;
 
-/// What a reader may know of a partition.
+/// The offsets that limit reads of a partition, and its leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
-    /// First offset kept.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Consumers see what is below.
+    /// The high watermark. Consumers can read only offsets below it.
     pub high_watermark: Offset,
-    /// What readers of committed records see is below: every transaction that begins there has ended.
+    /// The last stable offset, which limits `read_committed` consumers. No open transaction begins below it.
     pub last_stable: Offset,
-    /// The epoch under which this node leads.
+    /// The partition's current leader epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// What a consumer wants to see of transactions (`isolation.level`).
+/// A consumer's `isolation.level`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Isolation {
-    /// Everything.
+    /// Reads all records below the high watermark.
     #[default]
     ReadUncommitted,
-    /// Nothing of a transaction that is open, and which were aborted of those that it gets.
+    /// Reads records below the last stable offset. The response lists the aborted transactions among them.
     ReadCommitted,
 }
 
 impl Isolation {
-    /// As a request says it: 1 is `read_committed`.
+    /// Converts a request's `isolation_level` field, in which 1 means `read_committed`.
     #[must_use]
     pub fn of(level: i8) -> Isolation {
         if level == 1 { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
 }
 
-/// Who reads, and so how far.
+/// The kind of reader, which determines how far it may read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reader {
-    /// Up to the high watermark, or to the last stable offset.
+    /// A consumer reads up to the high watermark or the last stable offset, depending on its isolation level.
     Consumer(Isolation),
-    /// Up to what is durable, and below this offset: a replica on another broker.
+    /// A replica on another broker reads durable records below the given offset.
     Replica(Offset),
 }
 
 impl Bounds {
-    /// Of a partition now, where a replica's high watermark is how far it may read.
+    /// Returns the current bounds for `reader`. For a replica, the durable end offset replaces the high watermark.
     pub(super) fn for_reader<D: Disk>(partition: &Partition<D>, reader: Reader) -> Bounds {
         let bounds = Bounds::of(partition);
         match reader {
@@ -59,7 +59,7 @@ impl Bounds {
         }
     }
 
-    /// What such a reader sees is below.
+    /// Returns the end offset (exclusive) for a consumer with this isolation level.
     #[must_use]
     pub fn end_for(&self, isolation: Isolation) -> Offset {
         match isolation {
@@ -68,7 +68,7 @@ impl Bounds {
         }
     }
 
-    /// Of a partition now.
+    /// Returns the partition's current bounds.
     pub(crate) fn of<D: Disk>(partition: &Partition<D>) -> Bounds {
         Bounds {
             log_start: partition.ends.log_start(),
@@ -80,7 +80,7 @@ impl Bounds {
 }
 
 impl Reader {
-    /// What he sees is below, within the bounds for him.
+    /// Returns this reader's end offset (exclusive). `bounds` must come from [`LogBounds::for_reader`].
     pub(super) fn end(self, bounds: &Bounds) -> Offset {
         match self {
             Reader::Consumer(isolation) => bounds.end_for(isolation),
@@ -89,45 +89,45 @@ impl Reader {
     }
 }
 
-/// Record batches for a fetch: whole ones, in order, as slices of shared memory.
+/// The result of a read: complete record batches in offset order, as slices of shared buffers.
 pub struct Fetched<C> {
     /// The bounds when the read began.
     pub bounds: Bounds,
-    /// Where a reader goes on: the offset behind the last batch, or the one that was asked for.
+    /// The offset to fetch next: the one after the last batch, or the requested offset if the result is empty.
     pub next: Offset,
-    /// The bytes.
+    /// The encoded batches.
     pub slices: SmallVec<[Slice<C>; 4]>,
-    /// Their number.
+    /// The total length of `slices`.
     pub bytes: usize,
-    /// Another batch is there, and is larger than what was left of the limit.
+    /// Whether the read stopped because the next batch would exceed the byte limit.
     pub full: bool,
-    /// For who reads committed records: the aborted transactions that touch these batches, ascending by their markers.
+    /// For `read_committed` reads, the aborted transactions that overlap these batches, in marker order.
     pub aborted: Vec<AbortedTxn>,
 }
 
-/// Why nothing can be read.
+/// Why a read failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FetchError {
-    /// The shard does not host it.
+    /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     UnknownPartition,
-    /// Another core has it now: clients look again (NOT_LEADER_OR_FOLLOWER).
-    #[error("the partition is not led on this core any more")]
+    /// The partition has moved to another core. Clients receive `NOT_LEADER_OR_FOLLOWER` and retry.
+    #[error("the partition is no longer led by this core")]
     Moved,
-    /// Below the log start, or above the log's end.
-    #[error("the offset is not in the log")]
+    /// The offset is below the log start offset or above the log end offset.
+    #[error("the offset is out of range")]
     OutOfRange(Bounds),
-    /// An earlier leader may have shown readers more than this one knows to be in sync yet.
-    #[error("how far the other replicas are is not known yet")]
+    /// This leader's high watermark may still be below the one that the previous leader exposed to consumers.
+    #[error("the new leader has not yet established the high watermark")]
     Unsettled,
     /// The segment could not be read.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// What the segment holds there is not a batch.
+    /// The segment has no valid batch at this position.
     #[error(transparent)]
     Damaged(#[from] Damaged),
-    /// The offset lies in a range that is listed as damaged: the next one that can be read is its end.
-    #[error("offsets {} to {} are fenced: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
+    /// The offset is in a quarantined corrupt range. The end of the range is the next readable offset.
+    #[error("offsets {} to {} are quarantined as corrupt: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
     Fenced(DamagedRange),
     /// The offset lies in a corrupt range that another replica is expected to supply, so the reader should retry.
     #[error("offsets {} to {} are corrupt and await repair from another replica", .0.first, .0.end.plus(-1))]
@@ -135,7 +135,7 @@ pub enum FetchError {
 }
 
 impl FetchError {
-    /// Whether a closer look at the segment may say more.
+    /// Whether the error may be caused by corruption, so that the segment should be examined.
     pub(super) fn may_be_damage(&self) -> bool {
         match self {
             FetchError::Damaged(_) => true,
@@ -145,20 +145,20 @@ impl FetchError {
     }
 }
 
-/// What a read found in memory.
+/// The result of a read that uses only memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hot {
-    /// All that it asked for.
+    /// The read was served from memory.
     Served {
-        /// The bounds when it was read.
+        /// The partition's bounds at the time of the read.
         bounds: Bounds,
-        /// Where a reader goes on.
+        /// The offset to fetch next.
         next: Offset,
-        /// The bytes given.
+        /// The number of bytes returned.
         bytes: usize,
-        /// Another batch is there, and is larger than what was left of the limit.
+        /// Whether the read stopped because the next batch would exceed the byte limit.
         full: bool,
     },
-    /// Nothing: the segment has to be asked, with [`Shard::read`].
+    /// The data is not in memory. Use [`Shard::read`] to read it from its segment.
     Cold(Bounds),
 }

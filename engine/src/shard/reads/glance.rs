@@ -1,4 +1,4 @@
-//! What a reader would find, without reading it.
+//! Estimates what a fetch would return without reading any records.
 
 use super::fetched::{Bounds, FetchError, Isolation};
 use super::history::epoch_end_in;
@@ -8,47 +8,47 @@ use crate::log::EpochEnd;
 use crate::partition::hosted::Partition;
 use crate::shard::state::Shard;
 
-/// Where a reader stands.
+/// A consumer's position in a partition, as given in a fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
-    /// In which partition.
+    /// The partition to read.
     pub key: PartitionKey,
-    /// At which offset.
+    /// The fetch offset.
     pub from: Offset,
-    /// Under which epoch the record before was written, as the reader has it; −1 unknown.
+    /// The leader epoch of the last record that the consumer fetched, or -1 if unknown.
     pub last_epoch: LeaderEpoch,
-    /// What it wants to see of transactions.
+    /// The consumer's isolation level.
     pub isolation: Isolation,
 }
 
-/// What lies before a reader.
+/// Describes the data available at a fetch position.
 #[derive(Clone, Copy, Debug)]
 pub struct Glance {
-    /// The bounds now.
+    /// The partition's current bounds.
     pub bounds: Bounds,
-    /// Bytes up to what the reader sees: exact within memory, else rough, and never less.
+    /// The bytes available to the consumer. This is exact for data in memory, and otherwise an upper bound.
     pub bytes: u64,
-    /// Whether a read from here is served from memory at once.
+    /// Whether the fetch can be served from memory without waiting.
     pub is_hot: bool,
-    /// Where the reader's log and this one part (KIP-320): there it must go back to.
+    /// Where the fetcher's log diverges from this one, if it does (KIP-320). The fetcher must rewind to that offset.
     pub diverging: Option<EpochEnd>,
 }
 
 impl<D: Disk> Shard<D> {
-    /// Looks at a partition from where a reader stands.
+    /// Reports how much data is available at a fetch position, without reading it.
     ///
     /// # Errors
-    /// See [`FetchError`]: the partition is not here, or the place is not in its log.
-    pub fn glance(&self, place: Place) -> Result<Glance, FetchError> {
+    /// The shard does not host the partition, or the position is out of range.
+    pub fn glance(&self, position: Place) -> Result<Glance, FetchError> {
         let state = self.inner.state.borrow();
-        let partition = state.by_key(place.key).ok_or_else(|| state.why_missing(place.key))?;
+        let partition = state.by_key(position.key).ok_or_else(|| state.why_missing(position.key))?;
         let bounds = Bounds::of(partition);
-        let glance = Glance { bounds, bytes: 0, is_hot: true, diverging: None };
-        let Place { from, last_epoch, isolation, .. } = place;
+        let empty = Glance { bounds, bytes: 0, is_hot: true, diverging: None };
+        let Place { from, last_epoch, isolation, .. } = position;
         if last_epoch.0 >= 0 {
             let end = epoch_end_in(partition, last_epoch).ok_or(FetchError::OutOfRange(bounds))?;
             if end.epoch < last_epoch || end.end < from {
-                return Ok(Glance { diverging: Some(end), ..glance });
+                return Ok(Glance { diverging: Some(end), ..empty });
             }
         }
         let end = if planted(Bug::DenyUnsettled) { bounds.high_watermark } else { partition.log_end() };
@@ -57,19 +57,20 @@ impl<D: Disk> Shard<D> {
         }
         let (bytes, is_hot) = (bytes_from(partition, from), is_hot(partition, from));
         if isolation == Isolation::ReadUncommitted || !partition.producers.has_transactions() {
-            return Ok(Glance { bytes, is_hot, ..glance });
+            return Ok(Glance { bytes, is_hot, ..empty });
         }
         let bytes = match from < bounds.last_stable {
-            // As far as it is in memory, what lies behind an open transaction is left out.
+            // Exclude the bytes above the last stable offset, as far as they are in memory.
             true => bytes.saturating_sub(partition.tail.bytes_from(bounds.last_stable)).max(1),
             false => 0,
         };
-        Ok(Glance { bytes, is_hot: is_hot && partition.knows_aborted(from), ..glance })
+        Ok(Glance { bytes, is_hot: is_hot && partition.knows_aborted(from), ..empty })
     }
 
-    /// Whether a read from here is served from memory at once. Any other may wait for the disk and
-    /// for read memory: who holds the memory of one such read must not wait for another, and copies what it
-    /// brought if it wants several.
+    /// Whether a read at `from` is served from memory without waiting.
+    ///
+    /// Other reads may wait for the disk and for read buffers. To avoid deadlock, a caller must not hold the buffers of
+    /// one disk read while awaiting another. It must copy the data if it needs several results at once.
     #[must_use]
     pub fn is_hot(&self, key: PartitionKey, from: Offset) -> bool {
         self.inner.state.borrow().by_key(key).is_none_or(|partition| is_hot(partition, from))

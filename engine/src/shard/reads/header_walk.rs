@@ -1,8 +1,8 @@
-//! Walking a segment's headers, for who looks for a batch and does not want all of them.
+//! Scans the batch headers of a segment to find individual batches.
 //!
-//! A walk begins at a batch that holds and goes over damage, known or met. Each header is held against the
-//! log where it is passed; the bytes of a batch are when they are asked for, so whatever is taken from one
-//! was verified. A batch that was only passed may be rotten: then it is as if it were not there.
+//! A walk starts at a valid batch and skips corrupt ranges, whether already quarantined or newly found. Every header is
+//! checked against the log's offsets and leader epochs. The CRC is checked only when the caller reads the whole batch,
+//! so all returned bytes are verified. A skipped batch may be corrupt, and is then treated as absent.
 
 use super::fetched::FetchError;
 use super::range::ReadRange;
@@ -16,47 +16,47 @@ use crate::record::BatchHeader;
 use crate::shard::damage::examine::EXAMINED_MAX;
 use crate::shard::state::Shard;
 
-/// Bytes of segment walked at a time.
+/// Bytes read from the segment per step.
 const WALK_BYTES: usize = 256 * 1024;
 
-/// A walk in one segment.
+/// The state of a scan over one segment's batch headers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeaderWalk {
-    /// Where it began, or went on behind damage: a batch that holds, and its first offset.
+    /// The file position and base offset of the valid batch where the walk started, or resumed after corruption.
     sound: (u64, Offset),
-    /// Where the next batch begins, and the offset due there.
+    /// The file position and expected base offset of the next batch.
     at: (u64, Offset),
-    /// Times that it met damage which was not listed.
+    /// How often the walk has found corruption that was not yet quarantined.
     met: usize,
-    /// The first damage that it went over.
+    /// The first corrupt range that the walk skipped.
     passed: Option<DamagedRange>,
 }
 
 impl HeaderWalk {
-    fn from(sound: (u64, Offset)) -> HeaderWalk {
-        HeaderWalk { sound, at: sound, met: 0, passed: None }
+    fn from(start: (u64, Offset)) -> HeaderWalk {
+        HeaderWalk { sound: start, at: start, met: 0, passed: None }
     }
 
-    fn go_on_behind(&mut self, damage: DamagedRange) {
-        let sound = (u64::from(damage.end_position), damage.end);
-        // Several ranges may be passed in one step.
-        self.passed.get_or_insert(DamagedRange { first: damage.first.min(self.at.1), ..damage });
-        (self.sound, self.at) = (sound, sound);
+    fn go_on_behind(&mut self, range: DamagedRange) {
+        let start = (u64::from(range.end_position), range.end);
+        // One step may skip several ranges.
+        self.passed.get_or_insert(DamagedRange { first: range.first.min(self.at.1), ..range });
+        (self.sound, self.at) = (start, start);
     }
 
-    /// The first damage that it went over, if that hides a batch below `end`.
+    /// Returns the first corrupt range that the walk skipped, if it begins below `end`.
     pub(crate) fn passed_below(&self, end: Offset) -> Option<DamagedRange> {
-        self.passed.filter(|damage| damage.first < end)
+        self.passed.filter(|range| range.first < end)
     }
 
-    /// Passes the batch that was found last.
+    /// Advances past the batch that was found last.
     pub(crate) fn pass(&mut self, found: &Found) {
         self.at = (found.position + found.bytes as u64, found.header.next_offset());
     }
 }
 
 impl<D: Disk> Shard<D> {
-    /// A walk that begins at or below `near`.
+    /// Starts a walk at a valid batch at or before the offset `near`.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -68,7 +68,7 @@ impl<D: Disk> Shard<D> {
         Ok(HeaderWalk::from(self.sound_start(source, near).await?))
     }
 
-    /// The next batch that is wanted; the walk stands at it then. `None` at the segment's end.
+    /// Advances the walk to the next batch that `wanted` accepts. Returns `None` at the end of the segment.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -85,12 +85,12 @@ impl<D: Disk> Shard<D> {
                 walk.go_on_behind(range);
                 continue;
             }
-            // What is listed may be unreadable.
+            // Stop before the next quarantined range, which may be unreadable.
             let end = self.listed_after(source, position).map_or(source.end, |at| at.min(source.end));
             let len = want.min((end - position) as usize);
-            let ReadRange { slices, cut } = self.read_some(source, position, len).await?;
+            let ReadRange { slices, cut: read_error } = self.read_some(source, position, len).await?;
             let mut headers = Walk::new(&slices, position, end, source.base);
-            let flaw = loop {
+            let is_corrupt = loop {
                 match headers.next() {
                     Ok(Step::Batch(found)) if self.flaw_of(source, &found.header, walk.at.1)?.is_some() => {
                         break true;
@@ -98,23 +98,23 @@ impl<D: Disk> Shard<D> {
                     Ok(Step::Batch(found)) if wanted(&found) => return Ok(Some(found)),
                     Ok(Step::Batch(found)) => walk.pass(&found),
                     Ok(Step::More { position: at }) => {
-                        // The next header is longer than what was read, or cannot be.
-                        let stands = at == position;
-                        want = if stands { want * 2 } else { WALK_BYTES };
-                        break stands && cut.is_some();
+                        // The next header extends past the bytes that were read, possibly into an unreadable block.
+                        let is_stalled = at == position;
+                        want = if is_stalled { want * 2 } else { WALK_BYTES };
+                        break is_stalled && read_error.is_some();
                     }
                     Ok(Step::End) => break false,
                     Err(_) => break true,
                 }
             };
-            if flaw {
-                self.pass_damage(source, walk, cut).await?;
+            if is_corrupt {
+                self.pass_damage(source, walk, read_error).await?;
             }
         }
         Ok(None)
     }
 
-    /// The bytes of a batch that the walk stands at. `None` if they do not hold: the walk goes on behind them.
+    /// Reads and verifies the walk's current batch. If it is corrupt, skips the corrupt range and returns `None`.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -124,42 +124,45 @@ impl<D: Disk> Shard<D> {
         walk: &mut HeaderWalk,
         found: &Found,
     ) -> Result<Option<Vec<u8>>, FetchError> {
-        let ReadRange { slices, cut } = self.read_some(source, found.position, found.bytes).await?;
+        let ReadRange { slices, cut: read_error } =
+            self.read_some(source, found.position, found.bytes).await?;
         let next = found.header.base_offset();
-        let holds = {
+        let is_valid = {
             let partition = self.hosted(source.key)?;
             let expectation =
                 Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
             intact::check(&slices, found.position, source.end, found.bytes, expectation).bytes == found.bytes
         };
-        if holds {
+        if is_valid {
             return Ok(Some(
                 slices.iter().flat_map(|slice| slice.iter().copied()).take(found.bytes).collect(),
             ));
         }
         walk.at = (found.position, next);
-        self.pass_damage(source, walk, cut).await?;
+        self.pass_damage(source, walk, read_error).await?;
         Ok(None)
     }
 
-    /// Lists what the walk met where it stands, and goes on behind it. `cut` is why its read fell short, if it did.
+    /// Quarantines the corruption at the walk's position and resumes after it. `read_error` is the error that ended the
+    /// last read early, if any.
     async fn pass_damage(
         &self,
         source: &SegmentSource<D>,
         walk: &mut HeaderWalk,
-        cut: Option<DiskError>,
+        read_error: Option<DiskError>,
     ) -> Result<(), FetchError> {
         walk.met += 1;
-        let damage = match walk.met > EXAMINED_MAX {
+        let range = match walk.met > EXAMINED_MAX {
             true => Err(Damaged { position: walk.at.0 }.into()),
             false => self.past_damage(source, walk.sound, walk.at.0).await,
         };
-        let damage = match (damage, cut) {
-            // The disk failed once and nothing is wrong. Clients ask again after its error; CORRUPT_MESSAGE ends a consumer.
+        let range = match (range, read_error) {
+            // The disk error was transient and the data is valid. Return the disk error, which clients retry, because
+            // CORRUPT_MESSAGE is fatal to a consumer.
             (Err(FetchError::Damaged(_)), Some(error)) => return Err(error.into()),
-            (damage, _) => damage?,
+            (range, _) => range?,
         };
-        walk.go_on_behind(damage);
+        walk.go_on_behind(range);
         Ok(())
     }
 

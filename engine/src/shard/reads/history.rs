@@ -1,4 +1,4 @@
-//! What a partition remembers beside its records: who led it from where on, and who produced.
+//! Queries of a partition's leader epoch history and producer state.
 
 use super::fetched::FetchError;
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
@@ -7,34 +7,40 @@ use crate::log::{EpochEnd, LeaderEpochs};
 use crate::partition::hosted::Partition;
 use crate::shard::state::Shard;
 
-/// A producer as a partition remembers it (KIP-664).
+/// A producer's state in one partition, as reported by DescribeProducers (KIP-664).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerView {
-    /// Its id.
+    /// The producer ID.
     pub id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
-    /// The sequence number of its last record, −1 if it has none in this epoch.
+    /// The sequence number of the producer's last record, or -1 if it has written none in this epoch.
     pub last_sequence: i32,
-    /// When it last wrote, in its records' time, ms; −1 unknown.
+    /// The record timestamp of the producer's last write in milliseconds, or -1 if unknown.
     pub last_timestamp: i64,
-    /// The epoch of the coordinator that wrote its last marker, −1 if there is none.
+    /// The epoch of the coordinator that wrote the producer's last transaction marker, or -1 if there is none.
     pub coordinator_epoch: i32,
-    /// Where its open transaction began.
+    /// The first offset of the producer's open transaction, if any.
     pub txn_first_offset: Option<Offset>,
 }
 
 impl<D: Disk> Shard<D> {
-    /// Where a leader epoch ended (KIP-101, KIP-320); `None` for one that is newer than the leader's, or negative.
+    /// Returns the end offset of a leader epoch (KIP-101, KIP-320), or `None` if the epoch is negative or newer than
+    /// the current one.
     ///
     /// # Errors
     /// As [`Shard::bounds`].
-    pub fn epoch_end(&self, key: PartitionKey, asked: LeaderEpoch) -> Result<Option<EpochEnd>, FetchError> {
+    pub fn epoch_end(
+        &self,
+        key: PartitionKey,
+        requested: LeaderEpoch,
+    ) -> Result<Option<EpochEnd>, FetchError> {
         self.bounds(key)?;
-        Ok(epoch_end_in(&*self.hosted(key)?, asked))
+        Ok(epoch_end_in(&*self.hosted(key)?, requested))
     }
 
-    /// The leader epoch of the record at an offset; `None` where no record is.
+    /// Returns the leader epoch of the record at `offset`, or `None` if there is no such record below the high
+    /// watermark.
     #[must_use]
     pub fn epoch_at(&self, key: PartitionKey, offset: Offset) -> Option<LeaderEpoch> {
         let state = self.inner.state.borrow();
@@ -42,7 +48,7 @@ impl<D: Disk> Shard<D> {
         partition.epochs.epoch_of(offset)
     }
 
-    /// The producers of a partition, by id: at most [`crate::log::producers::PRODUCERS_MAX`].
+    /// Returns a partition's producers sorted by ID. There are at most [`crate::log::producers::PRODUCERS_MAX`].
     ///
     /// # Errors
     /// As [`Shard::bounds`].
@@ -61,29 +67,31 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Where `asked` ended in a partition, as its leader tells readers. That goes by the log's end: a new leader's high watermark is for a
-/// while behind what an earlier one has shown. Whoever was there would take his records for gone, and read them again or skip some.
-pub(super) fn epoch_end_in<D: Disk>(partition: &Partition<D>, asked: LeaderEpoch) -> Option<EpochEnd> {
-    epoch_end(&partition.epochs, asked, partition.leader_epoch, partition.log_end())
+/// Returns the end offset of the `requested` epoch as the leader reports it to fetchers.
+///
+/// This uses the log end offset, because a new leader's high watermark can briefly lag the previous leader's. A
+/// consumer between the two would otherwise detect a false truncation, and reread or skip records.
+pub(super) fn epoch_end_in<D: Disk>(partition: &Partition<D>, requested: LeaderEpoch) -> Option<EpochEnd> {
+    epoch_end(&partition.epochs, requested, partition.leader_epoch, partition.log_end())
 }
 
-/// Where `asked` ended in a log that ends at `end` and is led under `current`. The leader's own epoch
-/// is known before its first batch, and then begins at the log's end.
+/// Returns the end offset of the `requested` epoch in a log that ends at `end`. The `current` epoch exists even before
+/// its first batch, in which case it starts at the log end offset.
 fn epoch_end(
     epochs: &LeaderEpochs,
-    asked: LeaderEpoch,
+    requested: LeaderEpoch,
     current: LeaderEpoch,
     end: Offset,
 ) -> Option<EpochEnd> {
-    if asked.0 < 0 || asked > current {
+    if requested.0 < 0 || requested > current {
         return None;
     }
-    if asked == current {
-        return Some(EpochEnd { epoch: asked, end });
+    if requested == current {
+        return Some(EpochEnd { epoch: requested, end });
     }
-    epochs.end_offset_for(asked, end).or_else(|| {
-        // Newer than every batch, older than the leader: nothing was written under it.
-        let epoch = epochs.latest().unwrap_or(asked);
+    epochs.end_offset_for(requested, end).or_else(|| {
+        // The epoch is newer than every batch but older than the current one, so it has no records.
+        let epoch = epochs.latest().unwrap_or(requested);
         Some(EpochEnd { epoch, end })
     })
 }
@@ -92,20 +100,20 @@ fn epoch_end(
 mod tests {
     use super::*;
 
-    fn end(entries: &[(i32, i64)], asked: i32) -> Option<(i32, i64)> {
+    fn end(entries: &[(i32, i64)], requested: i32) -> Option<(i32, i64)> {
         let mut epochs = LeaderEpochs::new();
         for &(epoch, start) in entries {
             epochs.assign(LeaderEpoch(epoch), Offset(start));
         }
-        epoch_end(&epochs, LeaderEpoch(asked), LeaderEpoch(5), Offset(100)).map(|e| (e.epoch.0, e.end.0))
+        epoch_end(&epochs, LeaderEpoch(requested), LeaderEpoch(5), Offset(100)).map(|e| (e.epoch.0, e.end.0))
     }
 
     #[test]
     fn an_epoch_without_a_batch_has_an_end() {
-        assert_eq!(end(&[], 5), Some((5, 100)), "the leader's own");
+        assert_eq!(end(&[], 5), Some((5, 100)), "the current epoch");
         assert_eq!(end(&[], 3), Some((3, 100)), "nothing was ever written");
         assert_eq!(end(&[(0, 0), (2, 10)], 5), Some((5, 100)));
-        assert_eq!(end(&[(0, 0), (2, 10)], 3), Some((2, 100)), "the newest that has batches");
+        assert_eq!(end(&[(0, 0), (2, 10)], 3), Some((2, 100)), "the latest epoch with batches");
         assert_eq!(end(&[(0, 0), (2, 10)], 2), Some((2, 100)));
         assert_eq!(end(&[(0, 0), (2, 10)], 1), Some((0, 10)));
         assert_eq!(end(&[(0, 0), (5, 10)], 0), Some((0, 10)));

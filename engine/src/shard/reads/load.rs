@@ -1,18 +1,19 @@
-//! Reading a whole log once, for a state that is rebuilt from it: the coordinators' groups.
+//! Reads a whole log once, so that a coordinator can rebuild its state from it.
 //!
-//! What is damaged must not keep the rest from being loaded, and what the disk only could not read just now
-//! must not be given up at once: what was committed there would be as it was before.
+//! Corruption must not prevent the rest of the log from loading. But skipping records reverts the state that they
+//! changed, such as committed offsets, so read errors that may be transient are retried first.
 //!
-//! | what a read meets | what the load does |
+//! | Condition | Action |
 //! |---|---|
-//! | a corrupt range that another replica may have | stops in front of it, until the caller retries |
-//! | a range of damage | goes on behind it |
-//! | a range that the disk cannot read | asks [`TRIES`] times, [`AGAIN`] apart, and goes on behind it |
-//! | a disk that hangs, or fails otherwise | the same, and then gives up |
-//! | a log start that rose | goes on from there |
+//! | a corrupt range that another replica may have | stop before it until the caller retries |
+//! | any other corrupt range | skip it |
+//! | an unreadable range | retry [`RETRIES_MAX`] times, [`RETRY_DELAY`] apart, then skip it |
+//! | a timeout or another disk error | retry in the same way, then fail |
+//! | the log start offset has advanced | continue from there |
 //!
-//! No round of compaction begins on a log while it is loaded. One round takes a record that the load has read, and the next one the
-//! tombstone or the marker that ends it, before the load is there: what was deleted would be back, and a transaction open for ever.
+//! No compaction round starts on a log while it is being loaded. Otherwise one round could remove a record that the
+//! loader has read, and the next could remove its tombstone or transaction marker before the loader reaches it. The
+//! deleted key would reappear, or the transaction would stay open forever.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,43 +25,43 @@ use crate::log::DamagedRange;
 use crate::record::BatchHeader;
 use crate::shard::state::Shard;
 
-/// How often the disk is asked for what it cannot read.
+/// The number of retries after a failed read.
 const TRIES: u32 = 3;
 
-/// The time between two of them: longer than a reader is kept from a range that could not be read.
+/// The delay between retries. It exceeds the quarantine of an unreadable range, so each retry reaches the disk.
 const AGAIN: Duration = Duration::from_secs(11);
 
 /// Bytes read at a time.
 const LOAD_BYTES: usize = 1 << 20;
 
-/// Reads a log from its start to where it ended when the load began.
+/// Reads a log from its start offset up to the high watermark at the time of the first read.
 #[derive(Debug)]
 pub struct Load {
     key: PartitionKey,
     next: Offset,
     end: Option<Offset>,
     tries: u32,
-    /// The shard knows by this that it is under way.
+    /// The shard holds a weak reference to this token to detect that the load is still in progress.
     life: Rc<()>,
 }
 
 impl Load {
-    /// Of this partition.
+    /// Creates a loader for the partition.
     #[must_use]
     pub fn new(key: PartitionKey) -> Load {
         Load { key, next: Offset::ZERO, end: None, tries: 0, life: Rc::new(()) }
     }
 
-    /// The next batches that can be read, whole and in order; `None` behind the last. May wait for half a
-    /// minute where the disk fails.
+    /// Returns the next readable batches, complete and in offset order, or `None` at the end. Retries after disk errors
+    /// can take about 30 seconds.
     ///
     /// # Errors
-    /// The partition is gone, or the disk fails and goes on failing.
+    /// The shard no longer hosts the partition, or a disk error persists after all retries.
     pub async fn next<D: Disk>(&mut self, shard: &Shard<D>) -> Result<Option<Vec<u8>>, FetchError> {
         self.next_replicated(shard, |_| false).await
     }
 
-    /// As [`Load::next`], but never skips a range for which the caller `expects_repair`.
+    /// Like [`LogLoader::next`], but never skips a range for which the caller `expects_repair`.
     ///
     /// # Errors
     /// Also [`FetchError::Repairing`], after which the load can be continued.
@@ -83,12 +84,12 @@ impl Load {
                 Ok(fetched) => {
                     let mut bytes = Vec::with_capacity(fetched.bytes);
                     fetched.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
-                    let behind = behind(&bytes);
-                    if let Some(next) = behind.filter(|next| *next > self.next) {
+                    let end_offset = behind(&bytes);
+                    if let Some(next) = end_offset.filter(|next| *next > self.next) {
                         (self.next, self.tries) = (next, 0);
                         return Ok(Some(bytes));
                     }
-                    // Nothing was read below the high watermark: somebody else may know why, later.
+                    // An empty read below the high watermark is unexpected, so retry it like an error.
                     FetchError::OutOfRange(bounds)
                 }
                 Err(FetchError::Fenced(range)) if expects_repair(&range) => {
@@ -105,7 +106,7 @@ impl Load {
                 return Err(error);
             }
             self.tries += 1;
-            tracing::warn!(partition = %self.key, %error, "a load waits for the disk: it is asked again");
+            tracing::warn!(partition = %self.key, %error, "failed to read the log while loading coordinator state; retrying");
             if !shard.until_passed(AGAIN).await {
                 return Err(error);
             }
@@ -118,7 +119,7 @@ impl Load {
             first_offset = range.first.0,
             next_readable = range.end.0,
             cause = range.cause.name(),
-            "records are passed over: what they changed is as it was before"
+            "passed over corrupt records while loading coordinator state; the updates in them are lost"
         );
         let mut state = shard.inner.state.borrow_mut();
         state.stats.load_ranges_passed_over += 1;
@@ -127,7 +128,7 @@ impl Load {
     }
 }
 
-/// The offset behind the last of these whole batches.
+/// Returns the offset after the last of these complete batches.
 fn behind(mut bytes: &[u8]) -> Option<Offset> {
     let mut next = None;
     while let Some(header) = BatchHeader::peek(bytes) {
@@ -138,7 +139,7 @@ fn behind(mut bytes: &[u8]) -> Option<Offset> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Waits until the shard's clock has gone on by so much. False if it closes before.
+    /// Sleeps for `time` on the shard's clock. Returns false if the shard closes first.
     async fn until_passed(&self, time: Duration) -> bool {
         let end = self.inner.now.get().mono.after(time);
         loop {

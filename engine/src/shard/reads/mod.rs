@@ -1,26 +1,26 @@
-//! Reads: from memory, else from segments, around what cannot be read.
+//! The read path. Serves batches from memory if possible and otherwise from segments, avoiding corrupt ranges.
 //!
-//! | file | decides |
+//! | File | Purpose |
 //! |---|---|
-//! | `state` | what readers of a core share |
-//! | `glance` | what a reader would find, without reading it |
-//! | `read` | batches from an offset on: what a fetch gets |
-//! | `check` | whether what was read holds, in steps |
-//! | `fetched` | what a read gives, or why it cannot |
-//! | `aborted` | which aborted transactions a reader of committed records must know of |
-//! | `rebuild` | producers and transactions as they were earlier |
-//! | `range` | a range of a segment, as far as the disk can |
-//! | `pages` | pages of segments, and those that will be asked for next |
-//! | `page_cache` | which pages stay in memory |
-//! | `pace` | whether the disk is so slow that the system's memory is worth asking |
-//! | `room` | how the readers' share of memory is dealt out |
-//! | `reserve` | waiting for it, in turn |
-//! | `source` | one segment as a reader sees it |
-//! | `header_walk` | from batch to batch by their headers |
-//! | `times` | offsets by time (ListOffsets) |
-//! | `history` | leader epochs and producers of a partition |
-//! | `load` | a whole log once, for the state of a coordinator |
-//! | `probe` | whether a failing disk may be asked again |
+//! | `state` | state shared by a core's readers |
+//! | `peek` | estimates what a fetch would return |
+//! | `read` | reads the batches for a fetch |
+//! | `check` | verifies batches read from disk |
+//! | `fetched` | read results and errors |
+//! | `aborted` | finds aborted transactions for `read_committed` consumers |
+//! | `rebuild` | rebuilds producer state as of an earlier offset |
+//! | `range` | reads a byte range of a segment, up to the first unreadable block |
+//! | `pages` | page reads, read-ahead and index lookups |
+//! | `page_cache` | the shard's cache of segment pages |
+//! | `read_latency` | decides whether the disk is slow enough to use the OS page cache |
+//! | `read_budget` | divides the readers' share of the buffer pool |
+//! | `reserve` | reserves read memory in FIFO order |
+//! | `source` | a segment opened for reading |
+//! | `header_walk` | scans batch headers |
+//! | `times` | looks up offsets by timestamp (ListOffsets) |
+//! | `history` | queries leader epochs and producer state |
+//! | `load` | reads a whole log to load coordinator state |
+//! | `probe` | limits extra reads of a failing disk |
 
 pub(super) mod aborted;
 pub(super) mod check;

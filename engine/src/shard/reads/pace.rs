@@ -1,50 +1,52 @@
-//! How long the disk takes for a page: whether readers would gain by the system's memory.
+//! Tracks page read times to decide whether the OS page cache would be faster than direct I/O.
 
 use std::time::Duration;
 
 use crate::base::Instant;
 
-/// A disk that answers sooner is not what readers wait for, however few pages they ask for at once.
+/// A disk with a lower read latency is not the bottleneck, however few reads are in flight.
 const SLOW_ANSWER: Duration = Duration::from_millis(2);
 
-/// A page each so long is 520 MB/s. Filling the system's memory gives less than that, and reading from it twice as much.
+/// One page per this interval is 520 MB/s. Filling the OS page cache is slower than that, and reading from it is about
+/// twice as fast.
 const SLOW_STEP: Duration = Duration::from_micros(500);
 
-/// No read counts as longer: a few that a busy machine held up say nothing.
+/// Samples are capped at this value, so that a few reads delayed by a busy machine do not skew the averages.
 const COUNTED_MAX: Duration = Duration::from_millis(50);
 
-/// The means follow the last so many reads, 256 MiB. A moment's verdict would last, for reads by way of the system's memory say
-/// nothing of the disk.
+/// The averaging window in reads (256 MiB). It is long because a wrong decision would persist: reads through the OS
+/// page cache provide no new samples of the disk.
 const READS: u32 = 1024;
 
-/// Fewer say nothing.
+/// The minimum number of samples before the disk can be considered slow.
 const READS_MIN: u32 = 32;
 
-/// The system's memory is read in idle CPU time. Where a page of it takes so many times as long as one of the disk, there is none …
+/// Reads through the OS page cache run in idle CPU time. If they take this many times as long as direct reads, they are
+/// assumed to be starved of CPU.
 const STARVED_TIMES: u32 = 2;
 
-/// … as a mean over so many pages …
+/// The averaging window for reads through the OS page cache, in pages.
 const CACHED_READS: u32 = 128;
 
-/// … and all read directly for so long.
+/// How long all reads use direct I/O after CPU starvation is detected.
 const STARVED_FOR: Duration = Duration::from_secs(10);
 
-/// Means over the last direct reads of a page, and over the others.
+/// Moving averages of page read times, for direct reads and for reads through the OS page cache.
 #[derive(Default, Debug)]
 pub(crate) struct Pace {
     reads: u32,
-    /// From asking to having it. That grows with the queue and with the core's other work, on a fast disk too.
+    /// The mean time from submission to completion. Queueing and other work on the core raise it even on a fast disk.
     answer: Duration,
-    /// From one page to the next, while any is asked for.
+    /// The mean time between completions while reads are in flight.
     step: Duration,
     last: Instant,
-    /// As `step` and `last`, by way of the system's memory.
+    /// Like `interval`, for reads through the OS page cache.
     cached_step: Duration,
     cached_last: Instant,
     starved_until: Instant,
 }
 
-/// The mean of so many times, the last of which is `time`.
+/// Adds the sample `time` to a moving average over `count` samples.
 fn with(mean: Duration, count: u32, time: Duration) -> Duration {
     (mean * (count - 1) + time) / count
 }
@@ -58,7 +60,8 @@ impl Pace {
     }
 
     pub(super) fn note_cached(&mut self, began: Instant, now: Instant) {
-        // One page that was held up adds half of the disk's step at most. A fixed limit would hide pages that come late together.
+        // One delayed page adds at most half the direct read interval to the average. A fixed cap would hide groups of
+        // pages that complete late together.
         let took = now.since(began.max(self.cached_last)).min(self.step * CACHED_READS / 2);
         self.cached_step = with(self.cached_step, CACHED_READS, took);
         self.cached_last = now;
@@ -80,48 +83,48 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// So many pages come `step_us` apart, each `answer_us` after it was asked for.
-    fn read(pace: &mut Pace, pages: u32, step_us: u64, answer_us: u64) {
+    /// Simulates reads that complete `interval_us` apart, each with a latency of `latency_us`.
+    fn read(tracker: &mut Pace, pages: u32, interval_us: u64, latency_us: u64) {
         for _ in 0..pages {
-            let now = pace.last.after(Duration::from_micros(step_us));
-            pace.note(Instant(now.0.saturating_sub(answer_us * 1000)), now);
+            let now = tracker.last.after(Duration::from_micros(interval_us));
+            tracker.note(Instant(now.0.saturating_sub(latency_us * 1000)), now);
         }
     }
 
-    fn is_slow(step_us: u64, answer_us: u64) -> bool {
-        let mut pace = Pace::default();
-        read(&mut pace, 2000, step_us, answer_us);
-        pace.is_slow()
+    fn is_slow(interval_us: u64, latency_us: u64) -> bool {
+        let mut tracker = Pace::default();
+        read(&mut tracker, 2000, interval_us, latency_us);
+        tracker.is_slow()
     }
 
     #[test]
-    fn a_disk_is_slow_if_it_answers_late_and_gives_little() {
+    fn slow_disk_needs_high_latency_and_low_throughput() {
         assert!(is_slow(1000, 8000));
         assert!(!is_slow(130, 3000), "a long queue at 2 GB/s");
-        assert!(!is_slow(20_000, 400), "a reader that is far away");
+        assert!(!is_slow(20_000, 400), "a consumer with a long round trip");
     }
 
     #[test]
-    fn one_page_that_is_held_up_keeps_nobody_from_the_systems_memory() {
-        let mut pace = Pace::default();
-        read(&mut pace, 2000, 1000, 8000);
-        let mut now = pace.last;
+    fn one_delayed_page_does_not_disable_the_os_cache() {
+        let mut tracker = Pace::default();
+        read(&mut tracker, 2000, 1000, 8000);
+        let mut now = tracker.last;
         for took_ms in [1; 500].into_iter().chain([900]).chain([1; 10]) {
             let began = now;
             now = began.after(Duration::from_millis(took_ms));
-            pace.note_cached(began, now);
-            assert!(pace.favours_cache(now));
+            tracker.note_cached(began, now);
+            assert!(tracker.favours_cache(now));
         }
     }
 
-    /// A few late pages turned readers of a disk that gave 2 GB/s to the system's memory for good, at a quarter of that.
+    /// A few slow reads must not switch a 2 GB/s disk permanently to the OS page cache, at a quarter of that rate.
     #[test]
-    fn a_bad_moment_does_not_make_a_fast_disk_slow() {
-        let mut pace = Pace::default();
-        read(&mut pace, 2000, 130, 1000);
-        read(&mut pace, 32, 2000, 20_000);
-        assert!(!pace.is_slow());
-        read(&mut pace, 1000, 2000, 20_000);
-        assert!(pace.is_slow(), "one that lasts does");
+    fn brief_slowdown_does_not_mark_a_fast_disk_slow() {
+        let mut tracker = Pace::default();
+        read(&mut tracker, 2000, 130, 1000);
+        read(&mut tracker, 32, 2000, 20_000);
+        assert!(!tracker.is_slow());
+        read(&mut tracker, 1000, 2000, 20_000);
+        assert!(tracker.is_slow(), "a sustained slowdown is detected");
     }
 }

@@ -1,4 +1,4 @@
-//! Pages of segments in memory: there, on their way, and expected.
+//! The shard's cache of segment pages, which also tracks pages that are being read or queued for read-ahead.
 
 use std::collections::VecDeque;
 
@@ -8,14 +8,14 @@ use crate::io::{Disk, IO_BYTES_MAX};
 use crate::partition::probes::PROBE_WINDOW;
 use crate::partition::segment_file::Handle;
 
-/// Pages that could not be read, remembered at most.
+/// The maximum number of unreadable pages that are tracked.
 const FAILED_MAX: usize = 64;
 
-/// One page: 256 KiB of one segment.
+/// Identifies a page, which is an aligned 256 KiB range of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PageId {
     pub(super) key: PartitionKey,
-    /// Of the partition: its files may be others after compaction.
+    /// The partition's revision, because compaction can replace a file under the same name.
     pub(super) revision: u64,
     pub(super) base: Offset,
     pub(super) number: u64,
@@ -25,20 +25,20 @@ pub(crate) struct PageId {
 struct Page<C> {
     id: PageId,
     chunk: C,
-    /// A reader in sequence went past its end: it is the first to go.
+    /// A sequential reader has moved past this page, so it is evicted first.
     passed: bool,
 }
 
-/// What readers of a shard keep.
+/// The page cache shared by a shard's readers.
 pub(crate) struct Pages<D: Disk> {
     cache: VecDeque<Page<D::Chunk>>,
-    /// Pages on their way from the disk: nobody asks for them again.
+    /// Pages with a read in flight. Other readers wait for that read instead of issuing their own.
     pub(super) loading: Vec<PageId>,
-    /// Pages to be read ahead, and whether by way of the system's memory.
+    /// The read-ahead queue. The flag selects reading through the OS page cache.
     pub(super) ahead: VecDeque<(PageId, Handle<D>, bool)>,
-    /// Pages that could not be read as a whole, and when, oldest first.
+    /// Pages that failed to read as a whole, with the time of the failure, oldest first.
     failed: VecDeque<(PageId, Instant)>,
-    /// Readers' memory of reads under way.
+    /// The memory reserved by reads in flight.
     pub(super) room: ReadRoom,
 }
 
@@ -59,7 +59,7 @@ impl<D: Disk> Pages<D> {
         self.cache.iter().rev().find(|page| page.id == id).map(|page| page.chunk.clone())
     }
 
-    /// Whether a page is there, on its way, or about to be.
+    /// Whether the page is cached, being read or queued for read-ahead.
     pub(super) fn knows(&self, id: PageId) -> bool {
         self.cache.iter().rev().any(|page| page.id == id)
             || self.loading.contains(&id)
@@ -74,8 +74,8 @@ impl<D: Disk> Pages<D> {
         self.shrink(pool_bytes);
     }
 
-    /// Lets go of pages that the cache may not hold now. A read waits for readers' memory, of which the cache
-    /// holds a part, and what only the cache holds would never come back by itself.
+    /// Evicts pages until the cache is within its current limit. Reads wait for the same memory, and nothing else would
+    /// release a buffer that only the cache holds.
     pub(crate) fn shrink(&mut self, pool_bytes: usize) {
         let left = self.room.left(pool_bytes) / IO_BYTES_MAX;
         while self.cache.len() > pages_max(pool_bytes).min(left) {
@@ -83,18 +83,18 @@ impl<D: Disk> Pages<D> {
         }
     }
 
-    /// Lets go of one page, of those that readers have passed first. False if there is none.
+    /// Evicts one page, preferring consumed pages. Returns false if the cache is empty.
     pub(super) fn drop_one(&mut self) -> bool {
-        let passed = self.cache.iter().position(|page| page.passed).unwrap_or(0);
-        self.cache.remove(passed).is_some()
+        let victim = self.cache.iter().position(|page| page.passed).unwrap_or(0);
+        self.cache.remove(victim).is_some()
     }
 
-    /// Pages that somebody is expected to ask for: there, on their way, or about to be.
+    /// Counts the pages that readers are still expected to use, whether cached, being read or queued.
     pub(super) fn expected(&self) -> usize {
         self.cache.iter().filter(|page| !page.passed).count() + self.loading.len() + self.ahead.len()
     }
 
-    /// A reader in sequence took everything of this segment before `position`.
+    /// Marks the segment's pages before `position` as consumed by a sequential reader.
     pub(super) fn pass(&mut self, key: PartitionKey, base: Offset, position: u64) {
         for page in &mut self.cache {
             let before = (page.id.number + 1) * IO_BYTES_MAX as u64 <= position;
@@ -102,7 +102,7 @@ impl<D: Disk> Pages<D> {
         }
     }
 
-    /// A page, or what there is of it, could not be read in one go.
+    /// Records that the page, or the existing part of it, could not be read in one operation.
     pub(crate) fn note_failed(&mut self, id: PageId, now: Instant) {
         self.failed.retain(|(page, _)| *page != id);
         if self.failed.len() == FAILED_MAX {
@@ -111,7 +111,7 @@ impl<D: Disk> Pages<D> {
         self.failed.push_back((id, now));
     }
 
-    /// Whether that was a short while ago.
+    /// Whether a read of the page failed within the last [`PROBE_WINDOW`].
     pub(crate) fn has_failed(&self, id: PageId, now: Instant) -> bool {
         self.failed.iter().any(|(page, at)| *page == id && now.since(*at) < PROBE_WINDOW)
     }
@@ -122,7 +122,7 @@ impl<D: Disk> Pages<D> {
     }
 }
 
-/// Pages that the cache holds at most.
+/// The capacity of the cache in pages.
 pub(super) fn pages_max(pool_bytes: usize) -> usize {
     (pool_bytes / CACHE_SHARE / IO_BYTES_MAX).max(1)
 }

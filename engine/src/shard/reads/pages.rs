@@ -1,4 +1,4 @@
-//! Reading segments: aligned pages, a small cache of them, and read-ahead.
+//! Opens segments, reads their pages through the shard's cache, reads ahead and searches indexes.
 
 use std::rc::Rc;
 
@@ -16,25 +16,25 @@ use crate::log::names::SegmentFile;
 use crate::partition::segment_file::{FileKey, Handle};
 use crate::shard::state::{Shard, State};
 
-/// Pages that wait to be read ahead, at most …
+/// The maximum number of pages queued for read-ahead.
 const AHEAD_MAX: usize = 32;
 
-/// … and their files at most one of this many that may be open.
+/// The read-ahead queue may hold at most 1/N of the open file limit.
 const AHEAD_FILES_SHARE: usize = 8;
 
-/// Pages read ahead at the same time. Together with the pages that readers wait for this keeps the disk
-/// busy; more would only stand before the journal's writes.
+/// The number of concurrent read-ahead operations. Together with foreground reads this keeps the disk busy. More would
+/// only delay journal writes.
 const AHEAD_LANES: usize = 8;
 
 impl<D: Disk> State<D> {
-    /// Forgets what readers hold of segments of this partition.
+    /// Drops the partition's cached pages and the cached handles of its flushed segment files.
     pub(crate) fn forget_read(&mut self, key: PartitionKey) {
         self.reading.pages.forget(key);
         self.segments.forget_flushed(key);
     }
 
-    /// Keeps memory free for a read: cached batches go first, then cached pages. A read waits for
-    /// memory, and what only a cache holds would never come back by itself.
+    /// Frees pool memory for a read by evicting cached batches, then cached pages. The read waits for memory, and
+    /// nothing else would release buffers that only a cache holds.
     pub(crate) fn make_read_room(&mut self, disk: &D) {
         let goal = disk.pool_size() / READ_ROOM_SHARE + disk.pool_size() / WRITER_SHARE;
         if disk.pool_free() < goal {
@@ -45,7 +45,7 @@ impl<D: Disk> State<D> {
     }
 }
 
-/// A page on its way; whoever waits for it is told when it came, failed or was given up.
+/// Marks a page read as in flight. Dropping it wakes the waiters, whether the read succeeded, failed or was cancelled.
 struct Loading<'a, D: Disk> {
     shard: &'a Shard<D>,
     id: PageId,
@@ -59,7 +59,7 @@ impl<D: Disk> Drop for Loading<'_, D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The segment that holds `offset`.
+    /// Opens the segment that contains `offset`.
     pub(crate) async fn source_of(
         &self,
         key: PartitionKey,
@@ -75,7 +75,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The segment that begins at `base`, opened for reading.
+    /// Opens the segment with base offset `base` for reading.
     pub(crate) async fn source(
         &self,
         key: PartitionKey,
@@ -114,18 +114,19 @@ impl<D: Disk> Shard<D> {
         file: SegmentFile,
     ) -> Result<Handle<D>, DiskError> {
         let file = FileKey { partition: key, base, kind: file };
-        let held = self.inner.state.borrow_mut().segments.file(file);
-        if let Some(held) = held {
-            return Ok(held);
+        let cached = self.inner.state.borrow_mut().segments.file(file);
+        if let Some(cached) = cached {
+            return Ok(cached);
         }
         let opened = self.open_file(file, Open::Existing).await?;
         let mut state = self.inner.state.borrow_mut();
-        // Compaction may have put another file under the name.
+        // Compaction may have replaced the file while it was being opened.
         let same = state.by_key(key).is_some_and(|p| p.revision == revision);
         Ok(if same { state.segments.opened(file, opened) } else { Rc::new(opened) })
     }
 
-    /// A page from the cache, or from whoever reads it already, or from the disk: by way of the system's memory if `is_cached`.
+    /// Returns a page from the cache, from a read already in flight, or from disk. If `is_cached` is set, the disk read
+    /// goes through the OS page cache.
     pub(crate) async fn load_page(
         &self,
         id: PageId,
@@ -166,33 +167,33 @@ impl<D: Disk> Shard<D> {
         Ok(chunk)
     }
 
-    /// A reader in sequence took `bytes` up to `position`: so many `answers` like that are read meanwhile, as
-    /// long as no page has to go for it that another reader still expects.
-    pub(crate) fn read_ahead(&self, source: &SegmentSource<D>, position: u64, bytes: usize, answers: u64) {
+    /// Queues read-ahead for a sequential reader that has just read `bytes` up to `position`. It covers `responses`
+    /// more fetch responses of that size, but does not displace pages that other readers still need.
+    pub(crate) fn read_ahead(&self, source: &SegmentSource<D>, position: u64, bytes: usize, responses: u64) {
         let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_FROM) else { return };
         let unit = IO_BYTES_MAX as u64;
         let first = position / unit;
-        let until = if answers == 0 { 0 } else { position + bytes as u64 * answers };
+        let until = if responses == 0 { 0 } else { position + bytes as u64 * responses };
         let end = until.div_ceil(unit).min(source.on_disk / unit);
         let ahead_max = AHEAD_MAX.min(self.inner.disk.files_max() / AHEAD_FILES_SHARE);
         let now = self.inner.now.get().mono;
         let mut state = self.inner.state.borrow_mut();
         state.reading.pages.pass(source.key, source.base, position);
         let cached_max = pages_max(self.inner.disk.pool_size());
-        let mut room = cached_max.saturating_sub(state.reading.pages.expected());
+        let mut capacity = cached_max.saturating_sub(state.reading.pages.expected());
         for number in first..end {
             let id = source.page(number);
             let known = state.reading.pages.knows(id) || state.reading.pages.has_failed(id, now);
-            if !known && room > 0 && state.reading.pages.ahead.len() < ahead_max {
+            if !known && capacity > 0 && state.reading.pages.ahead.len() < ahead_max {
                 state.reading.pages.ahead.push_back((id, Rc::clone(file), source.is_cached));
-                room -= 1;
+                capacity -= 1;
             }
         }
         drop(state);
         self.inner.ahead.notify();
     }
 
-    /// Reads pages ahead of readers in sequence until the shard closes.
+    /// Serves the read-ahead queue until the shard closes.
     pub(crate) async fn run_read_ahead(&self) {
         join_all((0..AHEAD_LANES).map(|_| self.run_ahead_lane())).await;
     }
@@ -208,7 +209,7 @@ impl<D: Disk> Shard<D> {
                 wait.await;
                 continue;
             };
-            // What it is shows itself to the reader who asks for these bytes.
+            // The error is reported later, when a fetch needs these bytes.
             if let Err(error) = self.load_page(id, &file, is_cached).await
                 && self.note_unreadable(&error)
             {
@@ -217,8 +218,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The offset index's entry for the last batch that ends at or before `target`, as the index has it. That batch
-    /// may hold the target as its last offset; the one before it never does.
+    /// Returns the unverified offset index entry of the last indexed batch that ends at or before `target`. That batch
+    /// may have `target` as its last offset, but no earlier batch contains it.
     pub(crate) async fn indexed_entry(
         &self,
         source: &SegmentSource<D>,
@@ -236,7 +237,7 @@ impl<D: Disk> Shard<D> {
         self.finish_lookup(source, SegmentFile::Index, lookup, relative).await
     }
 
-    /// The time index's last entry below `target` ms: everything up to its offset is older.
+    /// Returns the last time index entry below the timestamp `target`. All records up to its offset are older.
     pub(crate) async fn indexed_time(
         &self,
         source: &SegmentSource<D>,
@@ -251,12 +252,12 @@ impl<D: Disk> Shard<D> {
         self.finish_lookup(source, SegmentFile::TimeIndex, lookup, before).await
     }
 
-    /// Answers a lookup from memory (the active segment) or by reading the index file. An index
-    /// that is missing or cannot be read is no error: the scan then begins at the segment's start.
+    /// Completes an index lookup from memory (for the active segment) or from the index file. A missing or unreadable
+    /// index is not an error: the caller then scans from the start of the segment.
     async fn finish_lookup<E: Entry>(
         &self,
         source: &SegmentSource<D>,
-        which: SegmentFile,
+        kind: SegmentFile,
         lookup: Option<Lookup<E>>,
         target: E::Key,
     ) -> Result<Option<E>, FetchError> {
@@ -265,7 +266,7 @@ impl<D: Disk> Shard<D> {
             Some(Lookup::OnDisk(search)) => Some(search),
             None => None,
         };
-        let file = match self.handle(source.key, source.revision, source.base, which).await {
+        let file = match self.handle(source.key, source.revision, source.base, kind).await {
             Ok(file) => file,
             Err(error) if error.fault == DiskFault::Timeout => return Err(error.into()),
             Err(_) => return Ok(None),
@@ -274,7 +275,7 @@ impl<D: Disk> Shard<D> {
             let bytes = self.inner.disk.len(&file).await?;
             search = Some(IndexSearch::new(target, bytes as usize / E::BYTES));
         }
-        let mut search = search.expect("set above");
+        let mut search = search.expect("the search was initialized above");
         loop {
             match search.step() {
                 SearchStep::Done(entry) => return Ok(entry),

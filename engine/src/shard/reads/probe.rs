@@ -1,36 +1,35 @@
-//! How often a disk that fails is asked again.
+//! Limits probes, which are the extra reads issued after a read error.
 //!
-//! A read that fails is narrowed until the very blocks are known that fail, and where damage ends is found by
-//! trying: both ask a disk more often that is in trouble already, and each such read may take it seconds.
+//! Probes narrow a failed read down to the bad blocks and find the end of a corrupt range. They add load to a disk that
+//! is already failing, and each can take seconds.
 
 use crate::base::{Instant, PartitionKey};
 use crate::io::{Disk, DiskError, DiskFault};
 use crate::shard::state::{Shard, State};
 
-/// Reads of one partition in a window that are made only because another failed. One bad block takes about
-/// thirty.
+/// The maximum number of probes per partition and time window. Isolating one bad block takes about 30.
 const PROBES_OF_PARTITION: u32 = 512;
 
-/// The same for all partitions of a core.
+/// The maximum number of probes per core and time window.
 const PROBES_OF_CORE: u32 = 2048;
 
 impl<D: Disk> State<D> {
     fn probes_left(&mut self, key: PartitionKey, now: Instant) -> u32 {
-        let of_core = self.reading.probes.left(now, PROBES_OF_CORE);
+        let core_budget = self.reading.probes.left(now, PROBES_OF_CORE);
         let slot = self.slot(key);
-        let of_partition =
+        let partition_budget =
             slot.and_then(|slot| Some(self.partition(slot)?.probes.left(now, PROBES_OF_PARTITION)));
-        of_core.min(of_partition.unwrap_or(0))
+        core_budget.min(partition_budget.unwrap_or(0))
     }
 }
 
 impl<D: Disk> Shard<D> {
-    /// Whether the disk may be asked once more because of a read that failed.
+    /// Whether the limits allow another probe read of this partition.
     pub(crate) fn has_probes(&self, key: PartitionKey) -> bool {
         self.inner.state.borrow_mut().probes_left(key, self.inner.now.get().mono) > 0
     }
 
-    /// Counts such a read. False if there may be none now.
+    /// Counts one probe read against the limits. Returns false if they are exhausted.
     pub(crate) fn take_probe(&self, key: PartitionKey) -> bool {
         let mut state = self.inner.state.borrow_mut();
         if state.probes_left(key, self.inner.now.get().mono) == 0 {
@@ -46,8 +45,7 @@ impl<D: Disk> Shard<D> {
         true
     }
 
-    /// Counts a read of a segment that failed. True if it is the bytes that cannot be had, and not the disk
-    /// that hangs.
+    /// Counts a failed segment read and returns true if it was an I/O error, as opposed to a timeout or another fault.
     pub(crate) fn note_unreadable(&self, error: &DiskError) -> bool {
         let io = error.fault == DiskFault::Io;
         self.inner.state.borrow_mut().stats.read_errors += u64::from(io);

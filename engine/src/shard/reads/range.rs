@@ -1,9 +1,8 @@
-//! Reading a range of a segment, as far as the disk can.
+//! Reads a byte range of a segment, up to the first unreadable block.
 //!
-//! Large reads go by pages of 256 KiB. One block of a page that cannot be read would make all of it
-//! unreadable, and sound records with it: a read that fails is therefore cut in halves until the first block
-//! is known that fails, and what lies before it is served. Such a page is not asked for as a whole for a
-//! while: what lies behind the block is read by the blocks that are needed.
+//! Large reads use 256 KiB pages, so one bad block would make the valid records around it unreadable too. A failed read
+//! is therefore bisected to find the first bad block, and the data before that block is returned. For a while
+//! afterwards, reads in that page request only the blocks they need, which keeps the data after the bad block readable.
 
 use futures_util::future::join_all;
 
@@ -12,34 +11,34 @@ use super::source::{SegmentSource, short};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, IO_BYTES_MAX, READERS_SHARE, Slice};
 use crate::shard::state::Shard;
 
-/// Below this many bytes a read takes just the blocks it needs, not pages.
+/// Reads smaller than this fetch only the blocks they need instead of whole pages.
 pub(crate) const PAGED_FROM: usize = IO_BYTES_MAX / 2;
 
-/// A read of more than this many bytes, or of more than readers may have of the pool, is one of a batch that large: it
-/// gets memory beside the pool.
+/// A read larger than this, or than the readers' share of the pool, allocates outside the pool. Only a single very
+/// large batch causes such a read.
 const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
-/// What transfers take of the pool.
+/// The pool memory that these disk reads need.
 fn memory_of(parts: &[Part]) -> usize {
     parts.iter().map(|part| part.len.next_power_of_two()).sum()
 }
 
-/// What could be read of a range of a segment.
+/// The readable prefix of a byte range of a segment.
 pub(crate) struct ReadRange<C> {
-    /// The bytes from its beginning on, in order.
+    /// The bytes from the start of the range, in order.
     pub(crate) slices: Vec<Slice<C>>,
-    /// Why they end before what was asked for.
+    /// The error that ended the read early, if any.
     pub(crate) cut: Option<DiskError>,
 }
 
-/// By what a range is read.
+/// The granularity of a read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unit {
-    /// Just those that hold it, and from the disk.
+    /// Only the blocks that contain the range, always from disk.
     Blocks,
-    /// Which readers share.
+    /// Whole pages, which readers share through the cache.
     Pages,
 }
 
@@ -49,20 +48,20 @@ impl Unit {
     }
 }
 
-/// One transfer.
+/// A single disk read.
 #[derive(Clone, Copy)]
 struct Part {
     at: u64,
     len: usize,
-    /// As a page, if it is one.
+    /// Whether the read may use the shard's page cache.
     paged: bool,
 }
 
 impl<D: Disk> Shard<D> {
-    /// The bytes `position..position + want` of a segment, or up to its end, in order.
+    /// Reads the bytes `position..position + want` of a segment, stopping at the segment's end.
     ///
     /// # Errors
-    /// The disk's, also if it cannot read just some of them.
+    /// Any part of the range could not be read.
     pub(crate) async fn read_range(
         &self,
         source: &SegmentSource<D>,
@@ -73,11 +72,10 @@ impl<D: Disk> Shard<D> {
         range.cut.map_or(Ok(range.slices), |error| Err(error.into()))
     }
 
-    /// As [`Shard::read_range`], up to the first block that cannot be read, or the end of a file that is too
-    /// short.
+    /// Like [`Shard::read_range`], but returns the bytes before the first unreadable block or a premature end of file.
     ///
     /// # Errors
-    /// The disk's, where it is none of reading: it hangs, or the file is gone.
+    /// A disk error other than an unreadable block, such as a timeout or a missing file.
     pub(crate) async fn read_some(
         &self,
         source: &SegmentSource<D>,
@@ -87,8 +85,8 @@ impl<D: Disk> Shard<D> {
         self.read_by(Unit::of(want), source, position, want).await
     }
 
-    /// As [`Shard::read_some`], from the disk itself: a page in memory says nothing about what lies there now, and may have come by way
-    /// of the system's memory.
+    /// Like [`Shard::read_prefix`], but bypasses all caches. A cached page does not show what is on disk now, and may
+    /// itself have come from the OS page cache.
     pub(crate) async fn read_anew(
         &self,
         source: &SegmentSource<D>,
@@ -141,11 +139,11 @@ impl<D: Disk> Shard<D> {
         Ok(range)
     }
 
-    /// The bytes `position..position + want` of a segment, by the blocks that hold them and in one try. `None`
-    /// where the disk cannot read one of them, or the file or the segment ends before.
+    /// Reads the bytes `position..position + want` by blocks, without retrying. Returns `None` if a block is
+    /// unreadable, or if the file or the segment is too short.
     ///
     /// # Errors
-    /// As [`Shard::read_some`].
+    /// See [`Shard::read_prefix`].
     pub(crate) async fn try_blocks(
         &self,
         source: &SegmentSource<D>,
@@ -185,7 +183,7 @@ impl<D: Disk> Shard<D> {
         Ok(range.cut.is_none().then_some(range.slices))
     }
 
-    /// Whether these transfers need more memory than readers may have of the pool.
+    /// Whether these disk reads need more memory than readers may take from the pool.
     fn is_large(&self, parts: &[Part]) -> bool {
         memory_of(parts) > POOLED_BYTES_MAX.min(self.inner.disk.pool_size() / READERS_SHARE)
     }
@@ -195,11 +193,11 @@ impl<D: Disk> Shard<D> {
         source: &SegmentSource<D>,
         parts: &[Part],
     ) -> Result<Vec<DiskResult<D::Chunk>>, DiskError> {
-        let places: Vec<(u64, usize)> = parts.iter().map(|part| (part.at, part.len)).collect();
-        Ok(self.inner.disk.read_beside(source.file()?, &places).await)
+        let ranges: Vec<(u64, usize)> = parts.iter().map(|part| (part.at, part.len)).collect();
+        Ok(self.inner.disk.read_beside(source.file()?, &ranges).await)
     }
 
-    /// The transfers that bring `position..end`.
+    /// Splits `position..end` into disk reads.
     fn parts(&self, source: &SegmentSource<D>, position: u64, end: u64, unit: Unit) -> Vec<Part> {
         let blocks_end = end.next_multiple_of(BLOCK_BYTES);
         let mut parts = Vec::new();
@@ -218,10 +216,10 @@ impl<D: Disk> Shard<D> {
         while page < end {
             let id = source.page_at(page);
             let failed = state.reading.pages.has_failed(id, self.inner.now.get().mono);
-            // The first few blocks of a page that is in memory are not read from the disk again.
-            let is_at_hand =
+            // Take the whole page if it is in memory, so that its first few blocks are not read from disk again.
+            let is_in_memory =
                 page + size <= source.on_disk && (source.is_cached || state.reading.pages.knows(id));
-            let stop = if is_at_hand && !failed { page + size } else { blocks_end.min(page + size) };
+            let stop = if is_in_memory && !failed { page + size } else { blocks_end.min(page + size) };
             let at = if failed { page.max(position / BLOCK_BYTES * BLOCK_BYTES) } else { page };
             parts.push(Part { at, len: (stop - at) as usize, paged: !failed });
             page += size;
@@ -229,7 +227,7 @@ impl<D: Disk> Shard<D> {
         parts
     }
 
-    /// A whole page that will not change any more is kept for the next reader.
+    /// Performs one disk read. A complete page can no longer change, so it is cached for other readers.
     async fn read_part(&self, source: &SegmentSource<D>, part: Part) -> Result<D::Chunk, DiskError> {
         let page = part.at.is_multiple_of(IO_BYTES_MAX as u64)
             && part.at + IO_BYTES_MAX as u64 <= source.on_disk
@@ -250,8 +248,8 @@ impl<D: Disk> Shard<D> {
         self.inner.disk.read(source.file()?, at, len).await
     }
 
-    /// Reads what there is of `needed` before the first block that cannot be read, after a read of `part`,
-    /// which holds it, failed.
+    /// After a failed read of `part`, bisects the `needed` range within it. Appends the bytes before the first
+    /// unreadable block to `range`.
     async fn narrow(
         &self,
         source: &SegmentSource<D>,
@@ -262,7 +260,7 @@ impl<D: Disk> Shard<D> {
     ) -> Result<(), FetchError> {
         let mut at = needed.0 / BLOCK_BYTES * BLOCK_BYTES;
         let end = needed.1.next_multiple_of(BLOCK_BYTES);
-        // A read of this range failed, if any did that touches nothing else.
+        // The range known to contain a bad block. The failed read counts only if it covered no other blocks.
         let mut bad = (at == part.at && end == part.at + part.len as u64).then_some((at, end));
         while at < end {
             let stop = match bad {
@@ -283,7 +281,9 @@ impl<D: Disk> Shard<D> {
                     at = stop;
                     bad = bad.filter(|(_, to)| *to > at);
                 }
-                Err(again) if self.note_unreadable(&again) => (bad, error) = (Some((at, stop)), again),
+                Err(probe_error) if self.note_unreadable(&probe_error) => {
+                    (bad, error) = (Some((at, stop)), probe_error)
+                }
                 Err(other) => return Err(other.into()),
             }
         }
@@ -295,7 +295,7 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<C: Clone + std::ops::Deref<Target = [u8]>> ReadRange<C> {
-    /// Takes what `position..end` has in the open block.
+    /// Appends the part of `position..end` that is in the segment's open block, which is held in memory.
     fn push_open<D: Disk<Chunk = C>>(&mut self, source: &SegmentSource<D>, position: u64, end: u64) {
         if end > source.on_disk
             && let Some(open) = &source.open
@@ -306,13 +306,13 @@ impl<C: Clone + std::ops::Deref<Target = [u8]>> ReadRange<C> {
         }
     }
 
-    /// Takes `start..stop` of what was read from `at` on.
+    /// Appends the file range `start..stop` from a chunk that was read at position `at`.
     fn push<D: Disk>(&mut self, source: &SegmentSource<D>, chunk: C, at: u64, start: u64, stop: u64) {
-        let there = stop.min(at + chunk.len() as u64);
-        if there > start {
-            self.slices.push(Slice::new(chunk, (start - at) as usize, (there - start) as usize));
+        let read_end = stop.min(at + chunk.len() as u64);
+        if read_end > start {
+            self.slices.push(Slice::new(chunk, (start - at) as usize, (read_end - start) as usize));
         }
-        if there < stop {
+        if read_end < stop {
             self.cut = Some(short(source));
         }
     }

@@ -1,4 +1,4 @@
-//! Reads: from memory without a copy, else from the segment in aligned direct reads.
+//! Reads batches for a fetch: from memory without copying, or from a segment with aligned direct I/O.
 
 use std::cell::Ref;
 
@@ -18,25 +18,25 @@ use crate::record::HEADER_BYTES;
 use crate::shard::damage::examine::EXAMINED_MAX;
 use crate::shard::state::{Shard, State};
 
-/// Bytes read at once while looking for an offset behind its index entry.
+/// Bytes read per step when scanning forward from an index entry to an offset.
 const LOCATE_BYTES: usize = 64 * 1024;
 
-/// What a read found in a segment.
+/// The result of reading from one segment.
 enum Cold<C> {
-    /// Whole batches, or nothing that the budget allows.
+    /// Complete batches. Empty if the first batch exceeds the budget.
     Batches { slices: SmallVec<[Slice<C>; 4]>, bytes: usize, next: Offset, full: bool },
-    /// Nothing at or above the offset: what follows begins here.
+    /// The segment has no batch at or after the offset. The read continues at the given offset.
     Behind(Offset),
 }
 
-/// Whether a read asks where another stopped, and the index.
+/// How a read finds its starting position in a segment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hints {
-    /// As ever.
+    /// Use the cursor of a previous read, or else the offset index.
     Asked,
-    /// Once more, from where a closer look began and found all sound.
+    /// Use a verified index entry. This is the retry after a corruption check from that entry found nothing.
     Again,
-    /// It begins at the segment's start, as where there is no index.
+    /// Scan from the start of the segment, as if there were no index.
     None,
 }
 
@@ -47,7 +47,7 @@ impl Hints {
 }
 
 impl<D: Disk> Shard<D> {
-    /// A partition, for a reader to look at.
+    /// Borrows a partition hosted by this shard.
     ///
     /// # Errors
     /// [`FetchError::UnknownPartition`].
@@ -56,16 +56,16 @@ impl<D: Disk> Shard<D> {
         hosted.map_err(|_| FetchError::UnknownPartition)
     }
 
-    /// What readers of this partition may ask for now.
+    /// Returns the offsets that currently limit reads of the partition.
     ///
     /// # Errors
-    /// [`FetchError::UnknownPartition`]. A core whose journal cannot be written is read all the same.
+    /// The shard does not host the partition. A core that cannot write its journal still serves reads.
     pub fn bounds(&self, key: PartitionKey) -> Result<Bounds, FetchError> {
         self.inner.state.borrow().bounds(key)
     }
 
-    /// As [`Shard::read`], from memory alone: it never waits, and gives the slices one by one, so that nothing needs to be allocated
-    /// for them. A reader of committed records is told of aborted transactions, where there are any.
+    /// Like [`Shard::read`], but uses only memory and never waits. Slices are passed to `emit` one at a time to avoid
+    /// an allocation. For `read_committed`, also returns the aborted transactions that overlap them.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -75,14 +75,14 @@ impl<D: Disk> Shard<D> {
         key: PartitionKey,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
-        give: impl FnMut(Slice<D::Chunk>),
+        emit: impl FnMut(Slice<D::Chunk>),
     ) -> Result<(Hot, Vec<AbortedTxn>), FetchError> {
         let is_committed = isolation == Isolation::ReadCommitted;
         if is_committed && self.hosted(key).is_ok_and(|partition| !partition.knows_aborted(from)) {
             return Ok((Hot::Cold(self.bounds(key)?), Vec::new()));
         }
         let (reader, limits) = (Reader::Consumer(isolation), (max_bytes, at_least_one));
-        let hot = self.inner.state.borrow_mut().read_hot(reader, key, from, limits, give)?;
+        let hot = self.inner.state.borrow_mut().read_hot(reader, key, from, limits, emit)?;
         let aborted = match hot {
             Hot::Served { next, bytes, .. } if is_committed && bytes > 0 => self.aborted_now(key, from, next),
             _ => None,
@@ -90,8 +90,8 @@ impl<D: Disk> Shard<D> {
         Ok((hot, aborted.unwrap_or_default()))
     }
 
-    /// Whole batches from the one that holds `from` on, at most `max_bytes` of them, except that
-    /// with `at_least_one` the first comes whatever its size. Empty at the high watermark.
+    /// Reads up to `max_bytes` of complete batches, starting with the one that contains `from`. With `at_least_one`,
+    /// the first batch is returned whatever its size. The result is empty at the high watermark.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -105,11 +105,11 @@ impl<D: Disk> Shard<D> {
         self.read_as(Reader::Consumer(Isolation::ReadUncommitted), key, from, (max_bytes, at_least_one)).await
     }
 
-    /// As [`Shard::read`], for a reader of committed records: up to the last stable offset, and with the aborted transactions that
-    /// touch what it gives.
+    /// Like [`Shard::read`], but stops at the last stable offset and includes the aborted transactions that overlap the
+    /// result.
     ///
     /// # Errors
-    /// As there.
+    /// See [`FetchError`].
     pub async fn read_committed(
         &self,
         key: PartitionKey,
@@ -130,18 +130,18 @@ impl<D: Disk> Shard<D> {
             };
             let read = read.await;
             let state = self.inner.state.borrow();
-            // What is deleted takes along what was known of its transactions.
+            // Deleting a segment also deletes its transaction index, so the list may be incomplete.
             if let Some(partition) = state.by_key(key).filter(|partition| from < partition.ends.log_start()) {
                 return Err(FetchError::OutOfRange(Bounds::of(partition)));
             }
-            // Compaction takes what was aborted out of a log, and then nobody remembers it.
+            // Compaction removes aborted records together with their index entries, so retry if it ran meanwhile.
             if state.by_key(key).is_none_or(|partition| partition.revision == revision) {
                 return read;
             }
         }
     }
 
-    /// As [`Shard::read_as`] if it need not wait; else what the reader may ask of the disk.
+    /// Like [`Shard::read_as`], but never waits. If a disk read is needed, the inner `Err` holds the reader's bounds.
     pub(crate) fn read_in_memory(
         &self,
         reader: Reader,
@@ -160,7 +160,7 @@ impl<D: Disk> Shard<D> {
         })
     }
 
-    /// As [`Shard::read`], up to where this reader may.
+    /// Like [`Shard::read`], up to the end offset that applies to `reader`.
     pub(crate) async fn read_as(
         &self,
         reader: Reader,
@@ -177,17 +177,17 @@ impl<D: Disk> Shard<D> {
             let budget = Budget { max_bytes, at_least_one, below: reader.end(&bounds) };
             let revision = self.hosted(key)?.revision;
             let read = self.steady(key, async || self.read_cold(key, next, budget).await).await;
-            // Retention may have dropped the segment meanwhile, and its file may hold another
-            // partition's batches by now: what was read counts only if the start is still below it.
+            // Retention may have deleted the segment meanwhile and recycled its file for another partition. The data is
+            // valid only if the log start offset has not passed it.
             let now = {
                 let state = self.inner.state.borrow();
                 Bounds::for_reader(state.by_key(key).ok_or_else(|| state.why_missing(key))?, reader)
             };
-            // Or it was cut, and may have grown again.
+            // The log may also have been truncated, and may have grown again.
             if from < now.log_start || from > now.high_watermark {
                 return Err(FetchError::OutOfRange(now));
             }
-            // What the reader was allowed to see is of the log before then: a batch may reach over that bound now.
+            // The reader's end offset belongs to the previous revision of the log. A batch may now straddle it.
             if self.hosted(key)?.revision != revision {
                 next = from;
                 continue;
@@ -204,11 +204,10 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// What was read of a partition's closed segments while no compaction put others in their place.
+    /// Runs `read`, and repeats it if compaction or truncation changed the partition's segments meanwhile.
     ///
     /// # Errors
-    /// Those of `read`; a [`FetchError::Disk`] while files of the partition are between two names and the
-    /// disk fails.
+    /// Any error from `read`, or [`FetchError::Disk`] while a segment swap is stuck on a disk error.
     pub(crate) async fn steady<T>(
         &self,
         key: PartitionKey,
@@ -225,7 +224,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The partition's revision once no file of it is between two names.
+    /// Waits until no segment swap is in progress, and returns the partition's revision.
     async fn settled(&self, key: PartitionKey) -> Result<u64, FetchError> {
         loop {
             let wait = {
@@ -240,7 +239,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Reads from the segment. What does not hold there is listed and fenced on the way.
+    /// Reads from a segment, quarantining any corruption that it finds.
     async fn read_cold(
         &self,
         key: PartitionKey,
@@ -251,14 +250,14 @@ impl<D: Disk> Shard<D> {
         for _ in 0..EXAMINED_MAX {
             let is_cached = self.may_read_cached(key, from);
             match self.read_intact(key, from, budget, (hints, is_cached)).await {
-                // Only the disk's own word makes damage.
+                // Only a direct read can prove corruption, so retry without the OS page cache.
                 Err(error) if error.may_be_damage() && is_cached => self.doubt_cache(key),
                 Err(error) if error.may_be_damage() => {
                     if !self.examine(key, from, budget.max_bytes.max(LOCATE_BYTES)).await? {
-                        // The disk has it right, so a page in memory may not.
+                        // The data on disk is valid, so a cached page may be corrupt.
                         self.inner.state.borrow_mut().reading.pages.forget(key);
-                        // Whoever began at the segment's start, for the index could not be read or its entry is
-                        // damaged, ran into damage that lies before what a sound entry leads to.
+                        // If the index was unreadable or its entry corrupt, the scan began at the segment's start and
+                        // may have hit unrelated corruption. Retry once from a verified entry.
                         if std::mem::replace(&mut hints, Hints::Again) == Hints::Again {
                             return Err(error);
                         }
@@ -270,16 +269,17 @@ impl<D: Disk> Shard<D> {
         self.read_intact(key, from, budget, (hints, false)).await
     }
 
-    /// Whether a read goes by way of the system's memory. To fill that takes three times the CPU time of a direct read, and
-    /// memory that others had: so what is read once does not, and the second reader of a slow disk does it for all behind it.
+    /// Whether a read should go through the OS page cache. Filling that cache costs three times the CPU time of a
+    /// direct read and displaces other data. So the first read is always direct, and on a slow disk the second reader
+    /// fills the cache for later readers.
     fn may_read_cached(&self, key: PartitionKey, from: Offset) -> bool {
         let now = self.inner.disk.now();
-        let is_worth = |partition: Ref<'_, Partition<D>>| {
+        let is_worthwhile = |partition: Ref<'_, Partition<D>>| {
             !partition.cursors.doubts_cache && partition.cursors.is_read_again(from, now)
         };
         let is_faster =
             || self.inner.state.borrow().reading.pace.favours_cache(now) || buggify(Site::SlowDisk);
-        self.inner.settings.caches_reads && self.hosted(key).is_ok_and(is_worth) && is_faster()
+        self.inner.settings.caches_reads && self.hosted(key).is_ok_and(is_worthwhile) && is_faster()
     }
 
     fn doubt_cache(&self, key: PartitionKey) {
@@ -290,7 +290,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Batches that hold, up to the first that does not and to what is fenced.
+    /// Reads valid batches, stopping at the first corrupt batch or quarantined range.
     async fn read_intact(
         &self,
         key: PartitionKey,
@@ -298,8 +298,8 @@ impl<D: Disk> Shard<D> {
         budget: Budget,
         (hints, is_cached): (Hints, bool),
     ) -> Result<Cold<D::Chunk>, FetchError> {
-        let fence = self.fence(key, from)?;
-        let budget = Budget { below: fence.below(budget.below), ..budget };
+        let readable = self.fence(key, from)?;
+        let budget = Budget { below: readable.below(budget.below), ..budget };
         let no_hint = hints == Hints::None;
         let cursor = self.inner.state.borrow().by_key(key).and_then(|p| p.cursors.find(from));
         let cursor = cursor.filter(|_| !no_hint);
@@ -308,28 +308,30 @@ impl<D: Disk> Shard<D> {
             None => self.source_of(key, from).await?,
         };
         source.is_cached = is_cached;
-        // An index is a hint: where it leads astray the segment itself decides.
-        let least = fence.least(source.base);
-        fence.limit(&mut source);
+        // The index is only a hint. If it is wrong, the scan restarts from this position.
+        let earliest = readable.least(source.base);
+        readable.limit(&mut source);
         let mut hint = match cursor {
-            Some(_) => least,
-            None if no_hint => least,
+            Some(_) => earliest,
+            None if no_hint => earliest,
             None if hints == Hints::Again => {
                 let (position, first) = self.sound_start(&source, from).await?;
-                if position > least.0 { (position, Due::From(first)) } else { least }
+                if position > earliest.0 { (position, Due::From(first)) } else { earliest }
             }
             None => {
                 let entry = self.indexed_entry(&source, from).await?;
-                let named = entry.map(|e| (u64::from(e.position), Due::To(e.offset(source.base))));
-                // An entry that is not damaged is of a batch that is there.
-                named.filter(|(position, _)| (least.0 + 1..source.end).contains(position)).unwrap_or(least)
+                let indexed = entry.map(|e| (u64::from(e.position), Due::To(e.offset(source.base))));
+                // A valid entry points inside the readable part of the segment.
+                indexed
+                    .filter(|(position, _)| (earliest.0 + 1..source.end).contains(position))
+                    .unwrap_or(earliest)
             }
         };
-        // Where the first batch begins, and its first offset.
+        // The file position and base offset of the first batch, once known.
         let mut known = cursor.map(|c| (c.position, from));
-        // One batch may take more, if readers have it at all.
-        let most = self.inner.disk.pool_size() / READERS_SHARE / 2;
-        let mut want = budget.max_bytes.min(most).max(LOCATE_BYTES);
+        // Limit a read to half the readers' memory. Only a single larger batch may exceed that.
+        let want_max = self.inner.disk.pool_size() / READERS_SHARE / 2;
+        let mut want = budget.max_bytes.min(want_max).max(LOCATE_BYTES);
         if buggify(Site::ReadLittle) {
             want = HEADER_BYTES;
         }
@@ -339,26 +341,27 @@ impl<D: Disk> Shard<D> {
                 None => self.locate(&source, hint, from).await,
             };
             let (start, first) = match located {
-                Err(FetchError::Damaged(_)) if hint.0 > least.0 => {
-                    hint = least;
+                Err(FetchError::Damaged(_)) if hint.0 > earliest.0 => {
+                    hint = earliest;
                     continue;
                 }
                 located => located?,
             };
             known = Some((start, first));
             if start >= source.end {
-                // Compaction took what was here: it goes on with the next segment, or with a range that may be asked for again.
+                // Compaction removed these offsets. Continue at the next segment, or at a quarantined range, which may
+                // be due for a retry.
                 let end = self.hosted(key)?.written.end_of(source.base);
-                return Ok(Cold::Behind(fence.begin(source.base).unwrap_or(end)));
+                return Ok(Cold::Behind(readable.begin(source.base).unwrap_or(end)));
             }
-            let ReadRange { slices, cut } = self.read_some(&source, start, want).await?;
+            let ReadRange { slices, cut: read_error } = self.read_some(&source, start, want).await?;
             let walk = Walk::new(&slices, start, source.end, source.base);
             let mut run = scan::whole_batches(walk, budget)?;
             if run.bytes == 0
                 && let Some(more) = run.wants
             {
-                // The first batch reaches into what the disk cannot read.
-                if let Some(error) = cut {
+                // The first batch extends into an unreadable block.
+                if let Some(error) = read_error {
                     return Err(error.into());
                 }
                 if more > want {
@@ -366,14 +369,14 @@ impl<D: Disk> Shard<D> {
                     continue;
                 }
             }
-            // Every batch below a bound ends below it too, so one that claims to reach beyond is damaged.
+            // A batch that starts below the end offset also ends below it, so one that claims otherwise is corrupt.
             if run.bytes == 0 && run.wants.is_none() && budget.at_least_one && start < source.end {
                 return Err(Damaged { position: start }.into());
             }
             if run.bytes > 0 {
                 let checked = self.check_run(&slices, &source, (start, first), run.bytes).await?;
-                if checked.bytes == 0 && hint.0 > least.0 {
-                    (hint, known) = (least, None);
+                if checked.bytes == 0 && hint.0 > earliest.0 {
+                    (hint, known) = (earliest, None);
                     continue;
                 }
                 if checked.bytes == 0 {
@@ -383,7 +386,7 @@ impl<D: Disk> Shard<D> {
             }
             if let Some(next) = run.next_offset {
                 let at = self.inner.disk.now();
-                let answers = cursor.map_or(1, |before| before.answers_ahead(at));
+                let responses = cursor.map_or(1, |before| before.answers_ahead(at));
                 let cursor =
                     Cursor { offset: next, segment: source.base, position: start + run.bytes as u64, at };
                 let mut state = self.inner.state.borrow_mut();
@@ -395,7 +398,7 @@ impl<D: Disk> Shard<D> {
                     partition.cursors.note(cursor);
                 }
                 drop(state);
-                self.read_ahead(&source, cursor.position, run.bytes, answers);
+                self.read_ahead(&source, cursor.position, run.bytes, responses);
             }
             let next = run.next_offset.unwrap_or(from);
             let (bytes, full) = (run.bytes, run.full);
@@ -403,36 +406,36 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The position and the first offset of the first batch that holds `target` or lies behind it; the segment's
-    /// end if there is none. The walk begins at a position near it, with what is known of the batch there.
+    /// Returns the file position and base offset of the first batch that ends at or after `target`, or the segment's
+    /// end if there is none. The scan starts at `position`, where `expected` describes the batch's offsets.
     async fn locate(
         &self,
         source: &SegmentSource<D>,
-        (mut position, mut due): (u64, Due),
+        (mut position, mut expected): (u64, Due),
         target: Offset,
     ) -> Result<(u64, Offset), FetchError> {
         let gaps = self.hosted(source.key)?.gaps;
         let mut want = LOCATE_BYTES;
         loop {
-            let ReadRange { slices, cut } = self.read_some(source, position, want).await?;
+            let ReadRange { slices, cut: read_error } = self.read_some(source, position, want).await?;
             let walk = Walk::new(&slices, position, source.end, source.base);
-            match (scan::locate(walk, due, gaps, target)?, cut) {
+            match (scan::locate(walk, expected, gaps, target)?, read_error) {
                 (Located::At(found), _) => {
                     intact::check_way_in(&slices, position, found.position)?;
                     return Ok((found.position, found.header.base_offset()));
                 }
                 (Located::Above, _) => return Ok((source.end, source.end_offset)),
                 (Located::More { .. }, Some(error)) => return Err(error.into()),
-                // A batch longer than what was read: ask from its header on, for more.
+                // The batch is longer than the read, so read more from the same position.
                 (Located::More { position: same, .. }, None) if same == position => want *= 2,
-                (Located::More { position: at, due: next }, None) => (position, due) = (at, next),
+                (Located::More { position: at, due: next }, None) => (position, expected) = (at, next),
             }
         }
     }
 }
 
 impl<D: Disk> State<D> {
-    /// Why a partition that is not here cannot be read.
+    /// Returns the error for a partition that this shard does not host.
     pub(super) fn why_missing(&self, key: PartitionKey) -> FetchError {
         if self.left.contains_key(&key) { FetchError::Moved } else { FetchError::UnknownPartition }
     }
@@ -447,7 +450,7 @@ impl<D: Disk> State<D> {
         key: PartitionKey,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
-        mut give: impl FnMut(Slice<D::Chunk>),
+        mut emit: impl FnMut(Slice<D::Chunk>),
     ) -> Result<Hot, FetchError> {
         let partition = self.by_key(key).ok_or_else(|| self.why_missing(key))?;
         let bounds = Bounds::for_reader(partition, reader);
@@ -461,33 +464,33 @@ impl<D: Disk> State<D> {
         if partition.tail.first_offset().is_none_or(|first| from < first) {
             return Ok(Hot::Cold(bounds));
         }
-        let (mut given, mut next, mut full) = (0, from, false);
+        let (mut total_bytes, mut next, mut full) = (0, from, false);
         for batch in partition.tail.from(from) {
             let bytes = batch.bytes as usize;
             if batch.last_offset >= end {
                 break;
             }
-            let first = given == 0 && at_least_one;
-            if !first && given + bytes > max_bytes {
+            let first = total_bytes == 0 && at_least_one;
+            if !first && total_bytes + bytes > max_bytes {
                 full = true;
                 break;
             }
-            batch.slices.iter().cloned().for_each(&mut give);
-            given += bytes;
+            batch.slices.iter().cloned().for_each(&mut emit);
+            total_bytes += bytes;
             next = batch.last_offset.plus(1);
         }
-        self.stats.bytes_out += given as u64;
-        Ok(Hot::Served { bounds, next, bytes: given, full })
+        self.stats.bytes_out += total_bytes as u64;
+        Ok(Hot::Served { bounds, next, bytes: total_bytes, full })
     }
 }
 
-/// What a reader is told while a file of the partition is between two names and the disk fails.
+/// The error returned to readers while a segment swap is stuck on a disk error.
 fn between_names(key: PartitionKey) -> DiskError {
     let file = FileName::partition_dir(key);
     DiskError { op: DiskOp::Rename, file, fault: DiskFault::Timeout, errno: 0 }
 }
 
-/// The first `bytes` of a row of slices.
+/// Returns the first `bytes` bytes of the slices.
 fn first_bytes<C>(slices: Vec<Slice<C>>, mut bytes: usize) -> SmallVec<[Slice<C>; 4]>
 where
     C: Clone + std::ops::Deref<Target = [u8]>,
@@ -501,6 +504,6 @@ where
         bytes -= n;
         out.push(if n == slice.len() { slice } else { slice.slice(0, n) });
     }
-    assert!(bytes == 0, "the slices hold the run");
+    assert!(bytes == 0, "the slices must contain all verified bytes");
     out
 }

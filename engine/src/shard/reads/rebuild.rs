@@ -1,7 +1,7 @@
-//! Producers and their transactions as they were at an earlier offset: read from the log again.
+//! Rebuilds producer and transaction state as of an earlier offset.
 //!
-//! Memory knows that for the end of the log. Further back stand the `.snapshot` of each segment, with the state at its beginning, and its
-//! batches.
+//! Memory holds this state only for the end of the log. For an earlier offset, it is loaded from a segment's
+//! `.snapshot`, which holds the state at the segment's base offset, and the following batches are replayed.
 
 use super::fetched::FetchError;
 use crate::base::{Offset, PartitionKey};
@@ -11,26 +11,28 @@ use crate::log::names::SegmentFile;
 use crate::record::{EndMarker, HEADER_BYTES};
 use crate::shard::state::Shard;
 
-/// No `.snapshot` is longer, in bytes.
+/// The maximum size of a `.snapshot` file.
 const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Segments that are gone through where the last ones have no `.snapshot`: then there was no producer at their beginning, or a crash came
-/// before it was written.
+/// The backward search stops after this many consecutive segments without a `.snapshot`. A segment has none if there
+/// were no producers at its start, or if the broker crashed before writing it.
 const SEGMENTS_MAX: usize = 4;
 
-/// What a segment's `.snapshot` is found to be.
+/// The result of reading a segment's `.snapshot`.
 enum Snapshot {
     Whole(Box<ProducerTable>),
     Missing,
-    /// It does not verify, or cannot be read.
+    /// The file is corrupt or unreadable.
     Broken,
 }
 
 impl<D: Disk> Shard<D> {
-    /// The producers as of `to`, with all ends of transactions from the segment at `base` on that lie below it.
+    /// Returns the producer state as of offset `to`, including every transaction that ended between the segment at
+    /// `base` and `to`.
     ///
     /// # Errors
-    /// See [`FetchError`]. [`FetchError::Fenced`] where damage hides batches: one of them may begin or end a transaction.
+    /// See [`FetchError`]. Returns [`FetchError::Quarantined`] if corruption hides any batch, because that batch may
+    /// begin or end a transaction.
     pub(crate) async fn producers_at(
         &self,
         key: PartitionKey,
@@ -47,7 +49,7 @@ impl<D: Disk> Shard<D> {
                 Ok(())
             };
             let replayed = replayed.await;
-            // Retention may have taken a segment below the one that is asked for, which is no reason to refuse that.
+            // Retention may have deleted an earlier segment that the replay needed. Retry in that case.
             let first = self.hosted(key)?.written.iter().next().map(|segment| segment.base);
             if bases.last().is_none_or(|oldest| first <= Some(*oldest)) {
                 return replayed.map(|()| producers);
@@ -55,7 +57,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The producers at the beginning of the segment at `base`, or of an earlier one; and the segments from `base` back to that one.
+    /// Returns the latest usable producer snapshot at or before `base`, and the base offsets of the segments to replay
+    /// on top of it, newest first.
     async fn last_snapshot(
         &self,
         key: PartitionKey,
@@ -73,7 +76,7 @@ impl<D: Disk> Shard<D> {
                     break;
                 }
                 Snapshot::Missing => missing += 1,
-                // There were producers, and a transaction of theirs may have begun anywhere before.
+                // The file shows that there were producers, whose transactions may have begun in any earlier segment.
                 Snapshot::Broken => missing = 0,
             }
         }
@@ -81,7 +84,8 @@ impl<D: Disk> Shard<D> {
         Ok((producers, bases))
     }
 
-    /// That of the first segment is waited for where the disk cannot read it: nothing else knows what came before.
+    /// Reads a segment's producer snapshot. For the first segment an I/O error is returned so that the caller retries,
+    /// because no other file records the earlier state.
     async fn read_snapshot(
         &self,
         key: PartitionKey,
@@ -98,7 +102,7 @@ impl<D: Disk> Shard<D> {
             Err(error) if error.fault == DiskFault::Io && has_earlier => error.to_string(),
             Err(error) => return Err(error.into()),
         };
-        tracing::warn!(file = %name, error, "a snapshot of producers does not hold: an earlier one is taken");
+        tracing::warn!(file = %name, error, "producer snapshot is corrupt or unreadable; falling back to an earlier snapshot");
         Ok(Snapshot::Broken)
     }
 
@@ -112,13 +116,13 @@ impl<D: Disk> Shard<D> {
         let source = self.open_or_list(key, base).await?;
         self.ask_again(key, base);
         let mut walk = self.walk_from(&source, base).await?;
-        // One wrong bit makes an id negative, and never that of nobody.
+        // Compare with -1 exactly: one flipped bit can make a producer ID negative, but not -1.
         while let Some(found) =
             self.find_batch(&source, &mut walk, |found| found.header.producer_id() != -1).await?
         {
-            // Only the CRC of the whole batch vouches for what its header says of its producer and its end.
+            // The header's producer fields and last offset can be trusted only after checking the batch's CRC.
             let Some(batch) = self.whole_batch(&source, &mut walk, &found).await? else { continue };
-            // A log start may divide a batch, and a cut there takes all of it.
+            // The log start offset may fall inside a batch, and truncating there removes the whole batch.
             if found.header.last_offset() >= to {
                 break;
             }
@@ -128,6 +132,6 @@ impl<D: Disk> Shard<D> {
             producers.settle_batches(to, to);
             walk.pass(&found);
         }
-        walk.passed_below(to).map_or(Ok(()), |damage| Err(FetchError::Fenced(damage)))
+        walk.passed_below(to).map_or(Ok(()), |range| Err(FetchError::Fenced(range)))
     }
 }

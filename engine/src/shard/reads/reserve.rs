@@ -1,9 +1,9 @@
-//! Waiting for memory of the readers' share.
+//! Reserves memory from the readers' share of the buffer pool.
 
 use crate::io::Disk;
 use crate::shard::state::Shard;
 
-/// A place in the queue, and then memory for one read.
+/// A read's position in the wait queue and, once granted, its memory. Both are released on drop.
 pub(crate) struct Reserved<'a, D: Disk> {
     shard: &'a Shard<D>,
     place: u64,
@@ -12,25 +12,25 @@ pub(crate) struct Reserved<'a, D: Disk> {
 
 impl<D: Disk> Drop for Reserved<'_, D> {
     fn drop(&mut self) {
-        let room = &mut self.shard.inner.state.borrow_mut().reading.pages.room;
-        room.taken -= self.bytes;
-        room.waiting.retain(|place| *place != self.place);
+        let budget = &mut self.shard.inner.state.borrow_mut().reading.pages.room;
+        budget.taken -= self.bytes;
+        budget.waiting.retain(|waiter| *waiter != self.place);
         self.shard.inner.loaded.notify();
     }
 }
 
 impl<D: Disk> Shard<D> {
-    /// Waits for its turn and for `bytes` of the readers' memory. Whoever calls it holds none.
+    /// Waits in FIFO order for `bytes` of read memory. To avoid deadlock, the caller must not already hold any.
     pub(crate) async fn reserve(&self, bytes: usize) -> Reserved<'_, D> {
         let pool = self.inner.disk.pool_size();
-        let place = self.inner.state.borrow_mut().reading.pages.room.join();
-        let mut reserved = Reserved { shard: self, place, bytes: 0 };
+        let waiter = self.inner.state.borrow_mut().reading.pages.room.join();
+        let mut reserved = Reserved { shard: self, place: waiter, bytes: 0 };
         loop {
             let wait = self.inner.loaded.wait();
-            if self.inner.state.borrow_mut().reading.pages.room.take(place, bytes, pool) {
+            if self.inner.state.borrow_mut().reading.pages.room.take(waiter, bytes, pool) {
                 reserved.bytes = bytes;
                 self.inner.state.borrow_mut().reading.pages.shrink(pool);
-                // There may be room for the next one too.
+                // The next waiter may fit too.
                 self.inner.loaded.notify();
                 return reserved;
             }

@@ -1,33 +1,33 @@
-//! Memory for reads of several pages, taken at once and in turn.
+//! The memory budget for multi-page reads. Each read reserves all its memory at once, in FIFO order.
 //!
-//! Whoever holds some pages of a read and waits for others must get them, so the readers' share of the pool is dealt out
-//! beforehand:
+//! A read that holds some pages while waiting for others could deadlock, so the readers' share of the buffer pool is
+//! divided in advance:
 //!
-//! | part | whose |
+//! | Part | Used by |
 //! |---|---|
-//! | [`KEPT_SHARE`] | replies, for what they send from where it was read to |
-//! | a page | reads of a few blocks, and pages that are read ahead: each holds nothing while it waits |
-//! | as much as the cache may hold | the cache; one read that needs more than the rest takes it from there |
-//! | the rest | reads of pages, oldest first |
+//! | [`RESPONSE_SHARE`] | responses that are sent directly from read buffers |
+//! | one page | small block reads and read-ahead, which hold nothing while they wait |
+//! | [`CACHE_SHARE`] | the page cache; a single read larger than the remainder may borrow from it |
+//! | the remainder | page reads, oldest first |
 //!
-//! A read counts with all that it may touch, pages of the cache among it: they stay in memory for it though the cache lets
-//! them go.
+//! A reservation includes the cached pages that the read uses, because the read keeps them in memory even if the cache
+//! evicts them.
 
 use std::collections::VecDeque;
 
 use crate::io::{IO_BYTES_MAX, READERS_SHARE};
 
-/// The cache may hold this share of the pool: one byte in four.
+/// The page cache may hold 1/N of the pool.
 pub(crate) const CACHE_SHARE: usize = 4;
 
-/// This share of the pool is left to reads beside the writer's, by appends and, as far as they can, by caches: one byte
-/// in eight. The writer itself must read a segment again whose flush failed.
+/// Appends, and caches where possible, leave 1/N of the pool free for reads, in addition to the segment writer's share.
+/// The writer itself needs to read a segment back after a failed flush.
 pub(crate) const READ_ROOM_SHARE: usize = 8;
 
-/// Replies may keep this part of the pool (one over this number) for what was read from the disk.
+/// Responses may hold 1/N of the pool in buffers read from disk.
 const KEPT_SHARE: usize = 8;
 
-/// What reads of pages have taken, and who waits for it.
+/// The memory reserved by page reads, and the queue of reads waiting for memory.
 #[derive(Debug, Default)]
 pub(crate) struct ReadRoom {
     pub(super) taken: usize,
@@ -36,7 +36,7 @@ pub(crate) struct ReadRoom {
 }
 
 impl ReadRoom {
-    /// Bytes that are left to the cache.
+    /// The unreserved bytes, which the page cache may use.
     pub(crate) fn left(&self, pool_bytes: usize) -> usize {
         (pool_bytes / READERS_SHARE).saturating_sub(pool_bytes / KEPT_SHARE + IO_BYTES_MAX + self.taken)
     }
@@ -47,15 +47,15 @@ impl ReadRoom {
         self.last
     }
 
-    /// Takes memory for the one with this place in the queue, if it is his turn and there is enough, or he is alone.
-    pub(super) fn take(&mut self, place: u64, bytes: usize, pool_bytes: usize) -> bool {
+    /// Reserves `bytes` if `waiter` is first in the queue, and either they fit or no other read holds a reservation.
+    pub(super) fn take(&mut self, waiter: u64, bytes: usize, pool_bytes: usize) -> bool {
         let fits = self.taken == 0 || bytes + pool_bytes / CACHE_SHARE <= self.left(pool_bytes);
-        let next = fits && self.waiting.front() == Some(&place);
-        if next {
+        let granted = fits && self.waiting.front() == Some(&waiter);
+        if granted {
             self.waiting.pop_front();
             self.taken += bytes;
         }
-        next
+        granted
     }
 }
 
@@ -66,15 +66,15 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn reads_take_their_memory_whole_and_in_turn() {
-        let mut room = ReadRoom::default();
-        let places = [room.join(), room.join(), room.join()];
-        assert!(!room.take(places[1], MIB, 32 * MIB), "another one waits longer");
-        assert!(room.take(places[0], 3 * MIB, 32 * MIB));
-        assert!(!room.take(places[1], MIB, 32 * MIB), "the cache has a quarter of the pool");
-        room.taken = 0;
-        assert!(room.take(places[1], 12 * MIB, 32 * MIB), "one alone takes it from the cache");
-        assert_eq!(room.left(32 * MIB), 0);
-        assert!(!room.take(places[2], 1, 32 * MIB));
+    fn reads_reserve_all_their_memory_in_fifo_order() {
+        let mut budget = ReadRoom::default();
+        let waiters = [budget.join(), budget.join(), budget.join()];
+        assert!(!budget.take(waiters[1], MIB, 32 * MIB), "an earlier read is still waiting");
+        assert!(budget.take(waiters[0], 3 * MIB, 32 * MIB));
+        assert!(!budget.take(waiters[1], MIB, 32 * MIB), "the cache has a quarter of the pool");
+        budget.taken = 0;
+        assert!(budget.take(waiters[1], 12 * MIB, 32 * MIB), "a sole read borrows from the cache");
+        assert_eq!(budget.left(32 * MIB), 0);
+        assert!(!budget.take(waiters[2], 1, 32 * MIB));
     }
 }

@@ -1,4 +1,4 @@
-//! One segment as a reader sees it.
+//! A segment opened for reading.
 
 use super::page_cache::PageId;
 use crate::base::{Offset, PartitionKey};
@@ -6,35 +6,35 @@ use crate::io::{Disk, DiskError, DiskOp, FileName, IO_BYTES_MAX};
 use crate::log::names::SegmentFile;
 use crate::partition::segment_file::Handle;
 
-/// One segment as a reader sees it.
+/// A segment opened for reading. Its length is fixed when it is opened.
 pub(crate) struct SegmentSource<D: Disk> {
     pub(crate) key: PartitionKey,
-    /// The partition's revision when it was opened.
+    /// The partition's revision when the segment was opened.
     pub(crate) revision: u64,
     pub(crate) base: Offset,
-    /// Where its bytes end.
+    /// The segment's length in bytes.
     pub(crate) end: u64,
-    /// The offset behind those bytes, at the same moment.
+    /// The end offset (exclusive) that corresponds to `end`.
     pub(crate) end_offset: Offset,
-    /// Where the bytes on disk end and those of `open` begin.
+    /// The number of bytes on disk. The remaining bytes are in `open_block`.
     pub(crate) on_disk: u64,
     pub(crate) open: Option<D::Chunk>,
-    /// None if nothing of it is on disk.
+    /// `None` if none of the segment is on disk yet.
     pub(super) file: Option<Handle<D>>,
-    /// Its pages come by way of the system's memory, and stay there.
+    /// Whether pages are read through the OS page cache.
     pub(super) is_cached: bool,
 }
 
 impl<D: Disk> SegmentSource<D> {
-    /// Its file.
+    /// Returns the segment's `.log` file.
     ///
     /// # Errors
-    /// Nothing of it is on disk: then there is nothing to be read there.
+    /// None of the segment is on disk yet.
     pub(crate) fn file(&self) -> Result<&D::File, DiskError> {
         self.file.as_deref().ok_or_else(|| short(self))
     }
 
-    /// The segment as if it ended at `position`: what lies behind is not read.
+    /// Limits reads to the bytes before `position`.
     pub(crate) fn end_at(&mut self, position: u64) {
         self.end = self.end.min(position);
         if position <= self.on_disk {
@@ -43,7 +43,7 @@ impl<D: Disk> SegmentSource<D> {
         }
     }
 
-    /// The page that holds a position.
+    /// Returns the page that contains a file position.
     pub(crate) fn page_at(&self, position: u64) -> PageId {
         self.page(position / IO_BYTES_MAX as u64)
     }
@@ -53,7 +53,7 @@ impl<D: Disk> SegmentSource<D> {
     }
 }
 
-/// The file ends before the bytes that the checkpoint vouches for.
+/// The error for a segment file that is shorter than the checkpoint recorded.
 pub(crate) fn short<D: Disk>(source: &SegmentSource<D>) -> DiskError {
     DiskError::found(DiskOp::Read, file_name(source))
 }

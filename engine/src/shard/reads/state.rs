@@ -1,4 +1,4 @@
-//! What readers of a core share.
+//! State shared by a core's readers.
 
 use std::rc::{Rc, Weak};
 
@@ -8,11 +8,11 @@ use crate::partition::probes::Probes;
 use crate::shard::reads::pace::Pace;
 use crate::shard::reads::page_cache::Pages;
 
-/// What readers of a core share.
+/// State shared by a core's readers.
 pub(crate) struct ReadingState<D: Disk> {
     pub(super) pages: Pages<D>,
     pub(super) pace: Pace,
-    /// Reads because of others that failed.
+    /// The core's count of extra reads issued after read errors.
     pub(super) probes: Probes,
 }
 
@@ -22,19 +22,19 @@ impl<D: Disk> Default for ReadingState<D> {
     }
 }
 
-/// The loads that are under way on a core.
+/// The logs that coordinators are currently loading on this core.
 #[derive(Default)]
 pub(crate) struct Loads(Vec<(PartitionKey, Weak<()>)>);
 
 impl Loads {
-    /// One lasts from now on as long as `life` does.
-    pub(crate) fn begin(&mut self, key: PartitionKey, life: &Rc<()>) {
-        self.0.retain(|(_, life)| life.strong_count() > 0);
-        self.0.push((key, Rc::downgrade(life)));
+    /// Registers a load, which stays active until `token` is dropped.
+    pub(crate) fn begin(&mut self, key: PartitionKey, token: &Rc<()>) {
+        self.0.retain(|(_, token)| token.strong_count() > 0);
+        self.0.push((key, Rc::downgrade(token)));
     }
 
-    /// Whether somebody loads the partition.
+    /// Whether the partition is being loaded.
     pub(crate) fn has(&self, key: PartitionKey) -> bool {
-        self.0.iter().any(|(loaded, life)| *loaded == key && life.strong_count() > 0)
+        self.0.iter().any(|(loaded, token)| *loaded == key && token.strong_count() > 0)
     }
 }

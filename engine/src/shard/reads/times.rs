@@ -1,4 +1,4 @@
-//! Offsets by time, exact to the record (ListOffsets).
+//! Looks up offsets by timestamp with record precision (ListOffsets).
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,11 +18,11 @@ use crate::shard::state::Shard;
 
 pub use crate::log::times::TimedOffset;
 
-/// A batch inflates to at most this, in bytes, when its records' timestamps are asked for. The
-/// answer for one that does not is its first offset: early by a batch, never late.
+/// The maximum decompressed size of a batch in a timestamp lookup. A larger batch yields its first offset, so the
+/// result can be early by one batch but never late.
 const INFLATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What is looked for.
+/// The record that a timestamp lookup searches for.
 #[derive(Clone, Copy)]
 enum Wanted {
     /// The first record at or after this time.
@@ -32,8 +32,7 @@ enum Wanted {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The first record, by offset, whose timestamp is at or after `timestamp` ms. `None` if there
-    /// is none.
+    /// Returns the first record, in offset order, whose timestamp is at or after `timestamp`, if there is one.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -46,7 +45,7 @@ impl<D: Disk> Shard<D> {
     }
 
     async fn find_time(&self, key: PartitionKey, timestamp: i64) -> Result<Option<TimedOffset>, FetchError> {
-        let wanted = Wanted::Since(timestamp);
+        let query = Wanted::Since(timestamp);
         let from = self.bounds(key)?.log_start;
         let mut after = from;
         loop {
@@ -58,11 +57,11 @@ impl<D: Disk> Shard<D> {
             let Some((base, end)) = found else { return Ok(self.scan_tail(key, from, timestamp)) };
             if let Some(source) = self.source_or_list(key, base).await? {
                 let walk = self.walk_for_time(&source, from, timestamp).await?;
-                if let Some(found) = self.scan_segment(&source, walk, from, wanted).await? {
+                if let Some(found) = self.scan_segment(&source, walk, from, query).await? {
                     return Ok(Some(found));
                 }
             }
-            // Its record of that time lies below the log start, or is damaged.
+            // The segment's matching record is below the log start offset, or corrupt.
             after = end;
         }
     }
@@ -81,20 +80,21 @@ impl<D: Disk> Shard<D> {
         let written = self.written_max(key, from).await?;
         let unwritten = self.unwritten_max(key, from);
         Ok(match (written, unwritten) {
-            (Some(written), Some(hot)) if written.timestamp < hot.timestamp => Some(hot),
-            (None, hot) => hot,
+            (Some(written), Some(tail)) if written.timestamp < tail.timestamp => Some(tail),
+            (None, tail) => tail,
             (written, _) => written,
         })
     }
 
-    /// The first record with the largest timestamp in the segments. What a segment says of its own is only a bound: that
-    /// record may lie below the log start or in damage, or a cut could not read all that it left.
+    /// Returns the first record with the largest timestamp in the segments. A segment's recorded maximum is only an
+    /// upper bound: that record may be below the log start offset or corrupt, or a truncation may have been unable to
+    /// read all remaining batches.
     async fn written_max(&self, key: PartitionKey, from: Offset) -> Result<Option<TimedOffset>, FetchError> {
         let rank = |timestamp: i64, offset: Offset| (timestamp, Reverse(offset));
-        let (mut best, mut asked) = (None::<TimedOffset>, BTreeSet::new());
+        let (mut best, mut visited) = (None::<TimedOffset>, BTreeSet::new());
         loop {
             let next =
-                times::segment_of_max(&self.hosted(key)?.written, from, &asked).map(|s| (s.base, s.max));
+                times::segment_of_max(&self.hosted(key)?.written, from, &visited).map(|s| (s.base, s.max));
             let may_win = |(base, max): &(Offset, TimestampOffset)| {
                 best.is_none_or(|best| rank(best.timestamp, best.offset) < rank(max.timestamp, *base))
             };
@@ -103,39 +103,39 @@ impl<D: Disk> Shard<D> {
             if max.offset >= from {
                 let walk = self.walk_from(&source, max.offset).await?;
                 let found = self.scan_segment(&source, walk, from, Wanted::Max(max.timestamp)).await?;
-                // No other that is left says more.
+                // No remaining segment has a larger maximum.
                 if found.is_some() {
                     return Ok(best.into_iter().chain(found).max_by_key(|f| rank(f.timestamp, f.offset)));
                 }
             }
-            let left = self.largest_left(&source, from.max(base)).await?;
-            best = best.into_iter().chain(left).max_by_key(|f| rank(f.timestamp, f.offset));
-            asked.insert(base);
+            let scanned = self.largest_left(&source, from.max(base)).await?;
+            best = best.into_iter().chain(scanned).max_by_key(|f| rank(f.timestamp, f.offset));
+            visited.insert(base);
         }
     }
 
-    /// The first record with the largest timestamp of those that are in no segment yet.
+    /// Returns the first record with the largest timestamp among the batches not yet written to a segment.
     fn unwritten_max(&self, key: PartitionKey, from: Offset) -> Option<TimedOffset> {
         let state = self.inner.state.borrow();
-        let left = || state.by_key(key).into_iter().flat_map(|p| p.tail.unwritten());
+        let unwritten = || state.by_key(key).into_iter().flat_map(|p| p.tail.unwritten());
         let exact = |batch: &TailBatch<D::Chunk>| {
             let bytes: Vec<u8> = batch.slices.iter().flat_map(|s| s.iter().copied()).collect();
             times::first_of_max(&bytes, from, INFLATE_BYTES_MAX)
         };
-        // The log starts within one batch at most.
-        let cut = left().find(|b| b.base_offset < from && b.last_offset >= from).and_then(exact);
-        let whole = left().filter(|b| b.base_offset >= from);
+        // At most one batch straddles the log start offset.
+        let partial = unwritten().find(|b| b.base_offset < from && b.last_offset >= from).and_then(exact);
+        let whole = unwritten().filter(|b| b.base_offset >= from);
         let largest = whole.reduce(|best, b| if b.max_timestamp > best.max_timestamp { b } else { best });
-        match (cut, largest) {
-            (Some(cut), Some(batch)) if batch.max_timestamp <= cut.timestamp => Some(cut),
-            (cut, None) => cut,
+        match (partial, largest) {
+            (Some(partial), Some(batch)) if batch.max_timestamp <= partial.timestamp => Some(partial),
+            (partial, None) => partial,
             (_, Some(batch)) => exact(batch),
         }
     }
 
-    /// When the batch that holds `from`, or the first behind it, began: the timestamp of its first record, or
-    /// the broker's where that counts. `None` at the end of the log and where there is no timestamp. It is exact
-    /// to the batch: no record is inflated for it.
+    /// Returns the timestamp of the batch that contains `from`, or of the next batch. This is the first record's
+    /// timestamp, or the append time for `LogAppendTime`. No records are decompressed. Returns `None` at the end of the
+    /// log or if the batch has no timestamp.
     ///
     /// # Errors
     /// See [`FetchError`].
@@ -158,12 +158,12 @@ impl<D: Disk> Shard<D> {
             if let Some(batch) = self.first_intact(&source, from).await? {
                 break BatchHeader::peek(&batch).copied();
             }
-            // Compaction took what was here, or it is damaged.
+            // The rest of the segment was removed by compaction, or is corrupt.
             from = self.hosted(key)?.written.end_of(source.base);
         };
         let time = header.map(|header| match header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),
-            // Compaction put something else where the first record's time was, or nothing.
+            // Compaction replaced the base timestamp with the delete horizon, or removed all records.
             TimestampType::CreateTime if header.delete_horizon().is_some() || header.record_count() == 0 => {
                 header.max_timestamp()
             }
@@ -172,7 +172,7 @@ impl<D: Disk> Shard<D> {
         Ok(time.filter(|ms| *ms >= 0))
     }
 
-    /// The first whole batch that holds `from` or lies behind it; `None` if the segment has none.
+    /// Returns the segment's first valid batch that ends at or after `from`, if any.
     async fn first_intact(
         &self,
         source: &SegmentSource<D>,
@@ -189,26 +189,26 @@ impl<D: Disk> Shard<D> {
         Ok(None)
     }
 
-    /// A walk that finds the first record at or after `target` ms: everything before it is older. An entry of
-    /// the time index counts only if the batch that it names has the time that it says.
+    /// Starts a walk at a position before which all records are older than `target`. A time index entry is trusted only
+    /// if its timestamp matches the batch that it points to.
     async fn walk_for_time(
         &self,
         source: &SegmentSource<D>,
         from: Offset,
         target: i64,
     ) -> Result<HeaderWalk, FetchError> {
-        let least = from.max(source.base);
+        let start = from.max(source.base);
         let Some(entry) = self.indexed_time(source, target).await? else {
-            return self.walk_from(source, least).await;
+            return self.walk_from(source, start).await;
         };
-        let named = entry.offset(source.base);
-        if named <= least {
-            return self.walk_from(source, least).await;
+        let indexed = entry.offset(source.base);
+        if indexed <= start {
+            return self.walk_from(source, start).await;
         }
-        let mut walk = self.walk_from(source, named).await?;
-        let found = self.find_batch(source, &mut walk, |found| found.header.last_offset() >= named).await?;
+        let mut walk = self.walk_from(source, indexed).await?;
+        let found = self.find_batch(source, &mut walk, |found| found.header.last_offset() >= indexed).await?;
         let agrees = found.is_some_and(|f| f.header.max_timestamp() == entry.timestamp);
-        if agrees { Ok(walk) } else { self.walk_from(source, least).await }
+        if agrees { Ok(walk) } else { self.walk_from(source, start).await }
     }
 
     async fn scan_segment(
@@ -216,13 +216,13 @@ impl<D: Disk> Shard<D> {
         source: &SegmentSource<D>,
         mut walk: HeaderWalk,
         from: Offset,
-        wanted: Wanted,
+        query: Wanted,
     ) -> Result<Option<TimedOffset>, FetchError> {
         while let Some(found) =
-            self.find_batch(source, &mut walk, |found| wanted.may_hold(&found.header, from)).await?
+            self.find_batch(source, &mut walk, |found| query.may_hold(&found.header, from)).await?
         {
             let Some(batch) = self.whole_batch(source, &mut walk, &found).await? else { continue };
-            if let Some(found) = wanted.find(&batch, from) {
+            if let Some(found) = query.find(&batch, from) {
                 return Ok(Some(found));
             }
             walk.pass(&found);
@@ -230,8 +230,8 @@ impl<D: Disk> Shard<D> {
         Ok(None)
     }
 
-    /// The first record with the largest timestamp of a segment's records at or after `from`, by the headers
-    /// of all batches from there on.
+    /// Returns the segment's first record with the largest timestamp at or after offset `from`, by scanning all batch
+    /// headers from there.
     async fn largest_left(
         &self,
         source: &SegmentSource<D>,
@@ -239,22 +239,21 @@ impl<D: Disk> Shard<D> {
     ) -> Result<Option<TimedOffset>, FetchError> {
         let mut best = None::<TimedOffset>;
         for _ in 0..EXAMINED_MAX {
-            // The batch that holds `from`, and the first with the largest timestamp of those behind it.
+            // The candidates are the batch that straddles `from`, and the first later batch with the largest timestamp.
             let mut candidates: [Option<(HeaderWalk, Found)>; 2] = [None, None];
             let mut walk = self.walk_from(source, from).await?;
             while let Some(found) =
                 self.find_batch(source, &mut walk, |found| found.header.last_offset() >= from).await?
             {
                 let time = found.header.max_timestamp();
-                let place = usize::from(found.header.base_offset() >= from);
-                let first =
-                    candidates[place].is_none_or(|(_, largest)| largest.header.max_timestamp() < time);
+                let slot = usize::from(found.header.base_offset() >= from);
+                let first = candidates[slot].is_none_or(|(_, largest)| largest.header.max_timestamp() < time);
                 if first && found.header.record_count() != 0 {
-                    candidates[place] = Some((walk, found));
+                    candidates[slot] = Some((walk, found));
                 }
                 walk.pass(&found);
             }
-            let mut sound = true;
+            let mut all_valid = true;
             for (mut walk, found) in candidates.into_iter().flatten() {
                 let time = found.header.max_timestamp();
                 if best.is_some_and(|best| best.timestamp >= time) {
@@ -267,18 +266,18 @@ impl<D: Disk> Shard<D> {
                             |exact: &TimedOffset| best.is_none_or(|best| best.timestamp < exact.timestamp);
                         best = exact.filter(better).or(best);
                     }
-                    // It is listed now, and the next largest counts.
-                    None => sound = false,
+                    // The batch is now quarantined, so scan again for the next largest timestamp.
+                    None => all_valid = false,
                 }
             }
-            if sound {
+            if all_valid {
                 break;
             }
         }
         Ok(best)
     }
 
-    /// The segment that begins at `base`; `None` if its file cannot be had, which is listed then.
+    /// Opens the segment at `base`. If its file is missing or unreadable, quarantines it and returns `None`.
     async fn source_or_list(
         &self,
         key: PartitionKey,
@@ -319,7 +318,7 @@ impl Wanted {
         times::may_hold(header, from, self.target())
     }
 
-    /// The record that answers, in a batch that may hold it.
+    /// Finds the matching record within a candidate batch.
     fn find(self, batch: &[u8], from: Offset) -> Option<TimedOffset> {
         match self {
             Wanted::Since(target) => times::first_at_or_after(batch, from, target, INFLATE_BYTES_MAX),

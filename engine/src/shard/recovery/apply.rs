@@ -1,4 +1,4 @@
-//! What one entry of a journal does to its partition.
+//! Applies one journal entry to its partition during recovery.
 
 use super::report::RecoveryReport;
 use super::state::Recovery;
@@ -13,8 +13,8 @@ use crate::shard::journal::extents::is_placed;
 use crate::shard::journal::flight::slices_of;
 
 impl<D: Disk> Recovery<D> {
-    /// Whether an entry of a frame that no flush mark covers may be applied: an extent only if its
-    /// blocks are in their segment. Where they are not, the partition's log ends.
+    /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
+    /// the segment. If they did not, the partition's log ends before it.
     pub(super) async fn is_whole(&mut self, core: CoreId, entry: &Entry<'_>) -> DiskResult<bool> {
         let place = &entry.place;
         let Some(extent) = entry.extent() else { return Ok(true) };
@@ -30,7 +30,7 @@ impl<D: Disk> Recovery<D> {
         Ok(false)
     }
 
-    /// Whether an entry with this place would be the next of its partition.
+    /// Whether an entry at `place` would be the next batch of its partition.
     fn continues(&self, core: CoreId, place: &BatchPlace) -> bool {
         let Some(owner) = self.owner.get(&place.key) else { return false };
         if self.old_owner.get(&place.key).is_some_and(|old| *old != core) {
@@ -42,17 +42,18 @@ impl<D: Disk> Recovery<D> {
         })
     }
 
-    /// A frame tells where a log ended before it. One that ends earlier has lost what a damaged frame held.
-    pub(super) fn hear_of_end(&mut self, core: CoreId, sequence: u64, told: &LogEnd) {
-        let key = told.key();
+    /// Checks a log end offset that a frame recorded for the frame before it. A recovered log that ends earlier has
+    /// lost records in a corrupt or unflushed frame.
+    pub(super) fn hear_of_end(&mut self, core: CoreId, sequence: u64, recorded: &LogEnd) {
+        let key = recorded.key();
         let Some(owner) = self.owner.get(&key) else { return };
-        let is_elsewhere = self.old_owner.get(&key).is_some_and(|old| *old != core);
+        let is_from_other_core = self.old_owner.get(&key).is_some_and(|old| *old != core);
         let mut state = self.shards[owner].inner.state.borrow_mut();
         let Some(slot) = state.slot(key) else { return };
         let Some(partition) = state.partition(slot) else { return };
-        let end = if is_elsewhere { Offset(i64::MAX) } else { partition.head.end() };
-        let is_there = (told.generation(), told.end()) <= (partition.generation, end);
-        if is_there || partition.fenced || self.ended.contains(&key) {
+        let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head.end() };
+        let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation, end);
+        if is_recovered || partition.fenced || self.ended.contains(&key) {
             return;
         }
         if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
@@ -62,31 +63,32 @@ impl<D: Disk> Recovery<D> {
         }
     }
 
-    /// A frame or a checkpoint tells up to where readers saw a partition, whichever core had it then.
-    pub(super) fn hear_of_shown(&mut self, shown: &ShownTo) {
-        let Some(owner) = self.owner.get(&shown.key()) else { return };
+    /// Restores a high watermark from a frame or checkpoint, regardless of which core owned the partition then.
+    pub(super) fn hear_of_shown(&mut self, watermark: &ShownTo) {
+        let Some(owner) = self.owner.get(&watermark.key()) else { return };
         let mut state = self.shards[owner].inner.state.borrow_mut();
-        if let Some(slot) = state.slot(shown.key())
+        if let Some(slot) = state.slot(watermark.key())
             && let Some(partition) = state.partition(slot)
         {
-            partition.recall_shown(shown);
+            partition.recall_shown(watermark);
         }
     }
 
-    /// Takes an entry over, unless its partition has it already, or cannot be continued by it.
+    /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log.
     pub(super) fn apply(&mut self, core: CoreId, sequence: u64, entry: &Entry<'_>, chunks: &[D::Chunk]) {
         let place = &entry.place;
         let Some(owner) = self.owner.get(&place.key) else { return };
-        // Only the core that the state came from may continue it.
-        let is_elsewhere = self.old_owner.get(&place.key).is_some_and(|old| *old != core);
+        // Only the journal of the core that stored the partition's state may extend its log.
+        let is_from_other_core = self.old_owner.get(&place.key).is_some_and(|old| *old != core);
         let shard = self.shards[owner].clone();
         let mut guard = shard.inner.state.borrow_mut();
         let state = &mut *guard;
         let Some(slot) = state.slot(place.key) else { return };
         let now = Now { wall: place.appended_at, ..shard.inner.now.get() };
         let Some(partition) = state.partition(slot) else { return };
-        if is_elsewhere || place.generation != partition.generation || entry.kind == EntryKind::State {
-            // Below it: from before the log was cut, or came to another core. Above: what says so is damaged.
+        if is_from_other_core || place.generation != partition.generation || entry.kind == EntryKind::State {
+            // A lower generation predates a truncation or a move to another core. A higher one means that the state
+            // entry which started it was lost to corruption.
             if place.generation > partition.generation && !partition.fenced {
                 fence(partition, sequence, &mut self.report);
             }
@@ -94,17 +96,18 @@ impl<D: Disk> Recovery<D> {
         }
         self.old_owner.entry(place.key).or_insert(core);
         if entry.kind == EntryKind::LogStart {
-            // Also of a partition that takes no appends: what was deleted from it stays deleted.
+            // This also applies to a quarantined partition, so that deleted records stay deleted.
             if place.base_offset <= partition.head.end() {
                 partition.ends.raise_log_start(place.base_offset);
             } else if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
-                // What was deleted was not promised, and is gone. Of two that came at once the later one may be the lower.
+                // The deleted records were never flushed and are lost. Keep the maximum, because of two concurrent
+                // deletions the later one may have the lower offset.
                 let start = self.starts.entry(place.key).or_default();
                 *start = place.base_offset.max(*start);
                 self.ended.insert(place.key);
             } else {
                 partition.ends.raise_log_start(partition.head.end());
-                // It was visible up to there once: to go on below would give its offsets a second time.
+                // Consumers could see offsets up to this one, so appending below it would reuse offsets.
                 if !partition.fenced {
                     fence(partition, sequence, &mut self.report);
                 }
@@ -122,7 +125,7 @@ impl<D: Disk> Recovery<D> {
         match applied {
             Some(Ok(Applied::Already)) => return,
             Some(Ok(_)) => partition.ends.append_to(partition.head.end()),
-            // What came before was not promised, and is gone.
+            // Earlier batches of this relaxed topic were never flushed and are lost.
             Some(Err(_)) if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() => {
                 self.ended.insert(place.key);
                 return;
@@ -163,12 +166,12 @@ impl<D: Disk> Recovery<D> {
     }
 }
 
-/// What the journal says of this partition does not continue what is there.
+/// Quarantines a partition whose journal entries do not continue its recovered log.
 fn fence<D: Disk>(partition: &mut Partition<D>, sequence: u64, report: &mut RecoveryReport) {
     tracing::error!(
         partition = %partition.key,
         sequence,
-        "the journal does not continue this partition: it is fenced, its bytes are kept"
+        "quarantined a partition with records missing from the journal; its data is kept, but it rejects appends"
     );
     partition.fenced = true;
     report.partitions_damaged.push(partition.key);

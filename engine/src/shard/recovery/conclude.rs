@@ -1,4 +1,4 @@
-//! How a recovery ends: new checkpoints void the journals, and what is damaged in those is kept aside.
+//! The last steps of recovery: writes checkpoints that supersede the journals, and sets corrupt journal files aside.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ use crate::shard::journal::state::JournalState;
 use crate::shard::state::Shard;
 
 impl<D: Disk> Recovery<D> {
-    /// A partition whose log start is its end goes on in a new segment: the files of the one before may be
-    /// gone already, and what would be appended to it could not be found behind its missing beginning.
+    /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's files may already
+    /// be deleted, and batches appended after its missing beginning could not be found.
     pub(super) fn leave_emptied(&self) {
         for shard in self.shards.values() {
             let now = shard.inner.now.get();
@@ -45,7 +45,7 @@ impl<D: Disk> Recovery<D> {
         }
     }
 
-    /// Removes the segments that a cut took out of a log, and a crash left. Nothing is removed of a log that damage ended.
+    /// Deletes files of truncated segments that a crash left on disk. Quarantined partitions keep all their files.
     pub(super) async fn remove_cut(&self) -> DiskResult<()> {
         for key in &self.restated {
             let (bases, end): (BTreeSet<Offset>, Offset) = {
@@ -54,53 +54,54 @@ impl<D: Disk> Recovery<D> {
                 (partition.written.iter().map(|segment| segment.base).collect(), partition.written.end())
             };
             let dir = FileName::partition_dir(*key);
-            let mut left = self.disk.list(&dir).await?;
-            left.retain(|entry| match SegmentFile::parse(entry.name.base()) {
-                // Those of segments that were compacted together stay.
+            let mut stale = self.disk.list(&dir).await?;
+            stale.retain(|entry| match SegmentFile::parse(entry.name.base()) {
+                // Keep the snapshots of segments that compaction merged.
                 Some((base, SegmentFile::Snapshot)) => base > end,
                 Some((base, _)) => Some(&base) > bases.first() && !bases.contains(&base),
                 None => false,
             });
-            for entry in &left {
+            for entry in &stale {
                 self.disk.remove(&entry.name).await?;
             }
-            if !left.is_empty() {
+            if !stale.is_empty() {
                 self.disk.sync_dir(&dir).await?;
             }
         }
         Ok(())
     }
 
-    /// New checkpoints on every core. A partition that moved stands in both of its new core's, under a higher
-    /// generation, before its old core's may forget it: one of the two may be lost.
+    /// Writes new checkpoints for every core. Either of a core's two checkpoints can be lost, so a moved partition is
+    /// written to both checkpoints of its new core, under a higher generation, before its old core drops it.
     pub(super) async fn checkpoint(&mut self) -> DiskResult<()> {
-        // The new checkpoints cover what is damaged: from then on only these names tell of it.
+        // Once the new checkpoints cover the corrupt frames, these marker files are the only record of the corruption.
         for file in &self.damaged {
             self.disk.replace(&kept_aside(file), Vec::new()).await?;
         }
-        // A partition that moves is written by its new core, but its old core's checkpoint counts
-        // on its segments first, names and all.
+        // A moved partition is written by its new core, but its old core's checkpoint may refer to its segments first.
+        // So make all segments and their directory entries durable now.
         for shard in self.shards.values() {
             shard.flush_written().await?;
         }
         let mut leaving: FxHashMap<CoreId, Vec<PartitionState>> = FxHashMap::default();
         let found = self.old_owner.iter().map(|(key, core)| (*key, *core));
-        let held: BTreeSet<(PartitionKey, CoreId)> = found.chain(self.leftovers.iter().copied()).collect();
-        for (key, before) in &held {
-            let Some(owner) = self.owner.get(key).filter(|owner| *owner != before) else { continue };
+        let previous_owners: BTreeSet<(PartitionKey, CoreId)> =
+            found.chain(self.leftovers.iter().copied()).collect();
+        for (key, old_core) in &previous_owners {
+            let Some(owner) = self.owner.get(key).filter(|owner| *owner != old_core) else { continue };
             let shard = &self.shards[owner];
             let mut state = shard.inner.state.borrow_mut();
             let Some(slot) = state.slot(*key) else { continue };
             let Some(partition) = state.partition(slot) else { continue };
-            leaving.entry(*before).or_default().push(partition.to_state());
+            leaving.entry(*old_core).or_default().push(partition.to_state());
             partition.generation += 1;
         }
-        // The word that frames are void goes with the file that says it, which may be kept aside, fail, or not be read next
-        // time. They have numbers below these: each lies in a file whose first number was seen.
+        // The header that marks frames as abandoned may be set aside, fail or be unreadable at the next start. So skip
+        // enough sequence numbers to cover all such frames: each is in a file whose first sequence number is known.
         let skips = self.has_void || !self.damaged.is_empty();
-        let void = if skips { self.frames_max } else { 0 };
-        let next = self.sequence_max + void + 1;
-        // Frames may lie somewhere whose late header was lost: no file gets their incarnation again.
+        let skipped = if skips { self.frames_max } else { 0 };
+        let next = self.sequence_max + skipped + 1;
+        // Skip one incarnation, because frames whose file header was never flushed may still carry it.
         self.incarnation_max = next_incarnation(self.incarnation_max, 0);
         for shard in self.shards.values() {
             let mut state = shard.inner.state.borrow_mut();
@@ -110,10 +111,10 @@ impl<D: Disk> Recovery<D> {
         }
         let moved = !leaving.is_empty();
         self.checkpoint_all(&leaving).await?;
-        // Nor may the older one, where the newer is lost, count on the files that compaction replaced, on a journal
-        // that is kept aside, or on a frame that is void or whose extents are not there: the next journal file will vouch
-        // for every number below its first. Nor may a state be found again that is newer than what its partition goes on
-        // from now on another core.
+        // Overwrite the older checkpoint too if falling back to it would be unsafe. It must not depend on files that
+        // compaction replaced, on a journal file that is set aside, or on a frame that is abandoned or lacks its
+        // extents, because the next journal file implies that all frames before its first are durable. Nor may it
+        // expose a partition state newer than the one from which that partition now continues on another core.
         let torn = self.sequence_reached < self.sequence_max || self.report.extents_torn > 0;
         if moved || torn || self.has_strays || !self.swaps.is_empty() || skips {
             self.checkpoint_all(&leaving).await?;
@@ -142,18 +143,18 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// Cores that have a directory and do not run any more.
+    /// The cores that have a directory but are no longer in use.
     fn cores_gone(&self) -> impl Iterator<Item = CoreId> {
         self.old.keys().copied().filter(|core| !self.shards.contains_key(core))
     }
 
-    /// Whether a core's directory stays for a journal that is kept aside.
+    /// Whether a core's directory must be kept because it contains a journal file that was set aside.
     fn keeps(&self, core: CoreId) -> bool {
         self.keeps_damaged.contains(&core)
             || self.damaged.iter().any(|file| file.parent() == Some(FileName::core_dir(core)))
     }
 
-    /// A new checkpoint of every core, with what is leaving it.
+    /// Writes a checkpoint for every core, including the partitions that are `leaving` it.
     async fn checkpoint_all(&self, leaving: &FxHashMap<CoreId, Vec<PartitionState>>) -> DiskResult<()> {
         for shard in self.shards.values() {
             let leaving = leaving.get(&shard.inner.core).map_or(&[][..], Vec::as_slice);
@@ -164,8 +165,8 @@ impl<D: Disk> Recovery<D> {
 }
 
 impl<D: Disk> Shard<D> {
-    /// A checkpoint of everything, which the journal of no core is needed for any more. `leaving`
-    /// are partitions that stay in it until their new core's checkpoint stands.
+    /// Writes a checkpoint of all partitions that depends on no core's journal. `leaving` lists moved partitions, which
+    /// are included until their new core's checkpoint is durable.
     pub(crate) async fn checkpoint_with(&self, leaving: &[PartitionState]) -> DiskResult<()> {
         self.inner.disk.make_dir(&FileName::core_dir(self.inner.core)).await?;
         let mut out = Vec::new();
@@ -174,13 +175,13 @@ impl<D: Disk> Shard<D> {
         for state in leaving {
             format::add(&mut out, state);
         }
-        let mut shown = Vec::new();
+        let mut watermarks = Vec::new();
         for partition in self.inner.state.borrow().partitions.iter().flatten() {
             format::add(&mut out, &partition.to_state());
-            shown.extend(partition.shown_to());
+            watermarks.extend(partition.shown_to());
             count += 1;
         }
-        self.inner.state.borrow_mut().checkpoints.shown = shown;
+        self.inner.state.borrow_mut().checkpoints.shown = watermarks;
         self.finish_checkpoint(out, count, self.inner.durable.get()).await
     }
 }

@@ -1,9 +1,8 @@
-//! The directory of a core that is no more, for there are fewer cores now: its partitions are in the checkpoints of
-//! others.
+//! Removes a core's directory after the core count is reduced and other cores have checkpointed its partitions.
 //!
-//! It is covered before anything of it goes. A start that is cut half way, or a power cut that brings names back,
-//! may leave any of its files: its own checkpoint would count on those that are gone, or on a journal that is kept
-//! aside, and no start would go on.
+//! Empty checkpoints are written before anything is deleted. An interrupted start or a power loss can leave any subset
+//! of the files. An old checkpoint would then depend on journal files that were deleted or set aside, and the broker
+//! could never start again.
 
 use crate::base::{CoreId, Now};
 use crate::io::{Disk, DiskResult, FileName};
@@ -11,8 +10,8 @@ use crate::journal::file_number;
 use crate::shard::settings::CoreState;
 use crate::shard::state::Shard;
 
-/// Both checkpoints of a core that is no more, which hold nothing and cover every frame below `next_sequence`.
-/// `generation` is that of its newest one.
+/// Replaces both checkpoints of a removed core with empty ones that cover every frame below `next_sequence`.
+/// `generation` is the generation of the core's newest checkpoint.
 pub(crate) async fn cover<D: Disk>(
     disk: &D,
     core: CoreId,
@@ -34,8 +33,8 @@ pub(crate) async fn cover<D: Disk>(
     Ok(())
 }
 
-/// Removes the directory of a core that is covered, its journals first: one that is found without the checkpoints
-/// would miss its beginning.
+/// Deletes the directory of a core whose checkpoints are empty. Journal files are deleted first, because without a
+/// checkpoint they would look like a journal with a gap at its start.
 pub(crate) async fn remove<D: Disk>(disk: &D, core: CoreId) -> DiskResult<()> {
     let dir = FileName::core_dir(core);
     for entry in disk.list(&dir).await? {

@@ -1,44 +1,44 @@
-//! Why a directory cannot be recovered: one sentence each, with what to do.
+//! Recovery errors. Each message is one sentence that includes the remedy.
 
 use crate::base::CoreId;
 use crate::io::{DiskError, DiskFault, FileName};
 
-/// Why nothing was recovered. Nothing was changed, so whatever is put back is found by the next try.
+/// Why recovery failed. No data was changed, so the operator can restore files and start the broker again.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// The disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Both checkpoints of a core are damaged: without one nothing says what its segments hold.
+    /// Both checkpoints of a core are corrupt, so the contents of its segments are unknown.
     #[error(
-        "neither checkpoint of core {} verifies: put back cores/{}/checkpoint-0 or -1 from a copy (`ringlog log verify` \
-         shows what the segments hold)",
+        "both checkpoints of core {} are corrupt: restore cores/{}/checkpoint-0 or -1 from a backup (`ringlog log verify` \
+         shows what the segments contain)",
         .0.0, .0.0
     )]
     NoCheckpoint(CoreId),
-    /// The journal does not reach back to what the newest whole checkpoint covers: acknowledged records
-    /// would be lost in silence.
+    /// Frames are missing between the newest valid checkpoint and the journal. Continuing would silently lose
+    /// acknowledged records.
     #[error(
-        "the journal of core {} goes on with frame {first}, and its newest whole checkpoint ends with {included}: put the \
-         missing journal file or the newer checkpoint back into cores/{}",
+        "the journal of core {} resumes at frame {first}, but its newest valid checkpoint ends at {included}: restore the \
+         missing journal file or the newer checkpoint to cores/{}",
         .core.0, .core.0
     )]
     JournalGap {
-        /// Whose.
+        /// The core that owns the journal.
         core: CoreId,
         /// The last frame that the checkpoint covers.
         included: u64,
-        /// The first that is there behind those that are missing.
+        /// The first frame found after the gap.
         first: u64,
     },
-    /// A journal file whose header, and whose first frame, do not verify.
+    /// Both the header and the first frame of a journal file are corrupt.
     #[error(
-        "neither the header nor the first frame of {0} verifies: put the file back from a copy, or move it away to \
-             start without what only it holds"
+        "the header and first frame of {0} are corrupt: restore the file from a backup, or move it away to \
+             start without the records stored only in that file"
     )]
     JournalHeader(FileName),
-    /// A file of a format that is not known yet.
-    #[error("{0} is of a later format: use the version of this program that wrote it")]
+    /// The file uses a newer format than this version supports.
+    #[error("{0} has a newer format: use the version of Ringlog that wrote it")]
     Newer(FileName),
 }
 
@@ -49,7 +49,8 @@ pub enum LossPolicy {
     Refuse,
     /// Recover what can be read, and quarantine the partitions until their leaders have replicated the rest.
     Replicate,
-    /// As `Replicate`, and keep the old journal files and checkpoints: this broker has the only complete copy of some partition.
+    /// As `Replicate`, and keep the old journal files and checkpoints: this broker has the only complete copy of some
+    /// partition.
     Preserve,
 }
 

@@ -1,7 +1,7 @@
-//! What a start has read of a journal, every later one must read too.
+//! Ensures that every later start reads the same journal contents as this one.
 //!
-//! Recovery cuts and removes segments before its checkpoints stand. A start that came behind it and found less in the
-//! journal, or more, would count on bytes that are gone.
+//! Recovery truncates and deletes segments before its checkpoints are durable. If it is interrupted and the next start
+//! found more or fewer frames, that start would depend on data that no longer exists.
 
 use std::ops::Range;
 
@@ -14,24 +14,25 @@ use crate::io::{Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, wri
 use crate::journal::EntryKind;
 
 impl<D: Disk> FrameReader<D> {
-    /// Writes the headers again of files that have older ones beside them: each says which frames of those are void. Where
-    /// its own flush failed, they would return with the next power cut.
+    /// Rewrites the header of every journal file that has a predecessor. The header determines which frames of older
+    /// files are abandoned. If its flush had failed, those frames would reappear after a power loss.
     pub(super) async fn renew_headers(&self) -> DiskResult<()> {
-        let doubtful = |file: &&File<D>| self.end.stood_in_for().all(|other| *other != file.name);
-        let voids = self.files.iter().skip(usize::from(!self.passed_older));
-        for file in voids.filter(doubtful) {
+        let has_own_header = |file: &&File<D>| self.end.stood_in_for().all(|other| *other != file.name);
+        let successors = self.files.iter().skip(usize::from(!self.passed_older));
+        for file in successors.filter(has_own_header) {
             write_again(&self.disk, &file.handle, 0, file.header.as_bytes()).await?;
         }
         Ok(())
     }
 
-    /// The same for states that no flush mark covers, and the frames before them: a log that is cut by one must stay cut.
+    /// Rewrites the partition state entries above the flush mark and the frames before them, so that a truncation
+    /// recorded there cannot be undone.
     pub(super) async fn renew_states(&self) -> Result<(), RecoveryError> {
-        let Some((file, doubted)) = self.files.back().zip(self.states_in_doubt().await?) else {
+        let Some((file, range)) = self.files.back().zip(self.states_in_doubt().await?) else {
             return Ok(());
         };
-        for at in doubted.clone().step_by(IO_BYTES_MAX) {
-            let bytes = (doubted.end - at).min(IO_BYTES_MAX as u64) as usize;
+        for at in range.clone().step_by(IO_BYTES_MAX) {
+            let bytes = (range.end - at).min(IO_BYTES_MAX as u64) as usize;
             let chunk = self.disk.read(&file.handle, at, bytes).await?;
             if chunk.len() < bytes {
                 return Err(DiskError::found(DiskOp::Read, file.name.clone()).into());
@@ -41,35 +42,36 @@ impl<D: Disk> FrameReader<D> {
         Ok(self.disk.flush(&file.handle).await?)
     }
 
-    /// The bytes of the last file from its first frame above every flush mark to its last one with a state. Its header vouches
-    /// for the files before it.
+    /// Returns the byte range of the last file from its first frame above the flush mark to its last frame with a state
+    /// entry. That file's header already proves the earlier files durable.
     async fn states_in_doubt(&self) -> Result<Option<Range<u64>>, RecoveryError> {
-        let (mut ahead, mut frames, mut stated_to) = (self.ahead(), Vec::new(), 0);
+        let (mut ahead, mut frames, mut states_end) = (self.ahead(), Vec::new(), 0);
         while let Some(frame) = ahead.next().await? {
             let ReadFrame::Frame { sequence, view, .. } = frame else { continue };
             let has_state = view.entries().any(|entry| entry.kind == EntryKind::State);
             let bytes = view.header.disk_bytes() as u64;
             if ahead.files.len() == 1 {
                 frames.push((sequence, ahead.position - bytes));
-                stated_to = if has_state { ahead.position } else { stated_to };
+                states_end = if has_state { ahead.position } else { states_end };
             }
         }
         let first = frames.into_iter().find(|(sequence, _)| *sequence > ahead.end.flush_mark);
-        Ok(first.map(|(_, position)| position..stated_to).filter(|bytes| !bytes.is_empty()))
+        Ok(first.map(|(_, position)| position..states_end).filter(|bytes| !bytes.is_empty()))
     }
 
-    /// Keeps the files aside at once whose header cannot be read and that have no frame to replay; gives them. Such a header
-    /// may call frames void that count now. Once segments are cut by what those say, no later start may read it.
+    /// Sets aside and returns the files that have an unreadable header and no frames to replay. Such a header may mark
+    /// frames as abandoned that this start replays. No later start may read it once those frames have truncated
+    /// segments.
     pub(super) async fn put_unread_aside(&mut self) -> DiskResult<Vec<PassedOver>> {
-        let has_no_frame = |passed: &mut PassedOver| self.files.iter().all(|file| file.name != passed.file);
-        let unread: Vec<PassedOver> = self.end.passed_over.extract_if(.., has_no_frame).collect();
-        for PassedOver { file, .. } in &unread {
+        let has_no_frame = |skipped: &mut PassedOver| self.files.iter().all(|file| file.name != skipped.file);
+        let unreadable: Vec<PassedOver> = self.end.passed_over.extract_if(.., has_no_frame).collect();
+        for PassedOver { file, .. } in &unreadable {
             self.disk.rename(file, &kept_aside(file)).await?;
             self.end.to_keep.retain(|other| other != file);
         }
-        if !unread.is_empty() {
+        if !unreadable.is_empty() {
             self.disk.sync_dir(&FileName::core_dir(self.core)).await?;
         }
-        Ok(unread)
+        Ok(unreadable)
     }
 }

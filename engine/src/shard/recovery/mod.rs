@@ -1,18 +1,18 @@
-//! Recovery: how a core begins after whatever happened.
+//! Startup recovery: rebuilds each core's state from its checkpoints and journal.
 //!
-//! | file | decides |
+//! | File | Purpose |
 //! |---|---|
-//! | `places` | whether each core can recover by itself |
-//! | `recover` | journals are replayed into segments, and new checkpoints void them |
-//! | `state` | what that has in memory |
-//! | `replay` | the frames of a core in order |
-//! | `replay_file` | one journal file, around what the disk cannot read |
-//! | `make_sure` | what was read of a journal is what later starts read |
-//! | `apply` | what an entry does to its partition |
-//! | `conclude` | the new checkpoints, and what is kept aside |
-//! | `cores_gone` | there are fewer cores than before |
-//! | `report` | what was found and done |
-//! | `error` | why a directory cannot be recovered, and what to do |
+//! | `ownership` | checks whether each core can recover independently |
+//! | `recover` | entry points; replays journals into segments |
+//! | `state` | the in-memory state of a recovery |
+//! | `replay` | reads a core's frames in sequence order |
+//! | `replay_file` | reads one journal file, working around unreadable blocks |
+//! | `stabilize` | ensures that later starts read the same journal contents |
+//! | `apply` | applies a journal entry to its partition |
+//! | `finish` | writes new checkpoints and sets corrupt files aside |
+//! | `removed_cores` | cleans up after the core count is reduced |
+//! | `report` | the summary of a recovery |
+//! | `error` | recovery errors and their remedies |
 
 mod apply;
 mod conclude;

@@ -1,9 +1,8 @@
-//! Whether every partition lies with the core that owns it.
+//! Checks whether every partition is stored in the checkpoint and journal of the core that now owns it.
 //!
-//! What is not in the segments of a partition yet is in one journal: that of the core that took it. Each start takes a
-//! checkpoint of every core before anybody is served, and it names all partitions of that core, empty ones too. So a
-//! partition is found by the checkpoints, or it was created since: then its core is the one that it was created
-//! on, unless the metadata has moved it meanwhile.
+//! Records not yet in a segment exist only in the journal of the core that appended them. Before serving clients, each
+//! start writes a checkpoint per core that lists all its partitions, even empty ones. So a partition is either in a
+//! checkpoint or was created later. In the second case it is on its original core, unless the metadata has moved it.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::io::{Disk, FileName};
 use crate::partition::assignment::HostedPartition;
 use crate::shard::checkpoint::newest::{Newest, newest};
 
-/// The checkpoints that count, of every core that has a directory.
+/// Reads the newest valid checkpoint of every core that has a directory.
 ///
 /// # Errors
 /// See [`RecoveryError`].
@@ -34,13 +33,13 @@ pub(super) async fn checkpoints<D: Disk>(
     Ok(found)
 }
 
-/// Whether each of the `cores` cores finds all of its partitions in its own checkpoint and journal, and nobody else's
-/// are there. `stayed` says whether a partition was never moved.
+/// Whether each core's checkpoint and journal contain all of its own partitions and no others. `never_moved` returns
+/// whether a partition is still on the core where it was created.
 pub(super) fn is_in_place(
     checkpoints: &BTreeMap<CoreId, Newest>,
     hosted: &[HostedPartition],
     cores: u16,
-    stayed: impl Fn(PartitionKey) -> bool,
+    never_moved: impl Fn(PartitionKey) -> bool,
 ) -> bool {
     // The first start.
     if checkpoints.is_empty() {
@@ -49,20 +48,20 @@ pub(super) fn is_in_place(
     if !checkpoints.keys().copied().eq((0..cores).map(CoreId)) {
         return false;
     }
-    let mut named: FxHashMap<PartitionKey, CoreId> = FxHashMap::default();
+    let mut owners: FxHashMap<PartitionKey, CoreId> = FxHashMap::default();
     for (&core, newest) in checkpoints {
-        // An older one may name partitions that have moved since.
+        // An older checkpoint may list partitions that have since moved.
         let Some(checkpoint) = newest.checkpoint.as_ref().filter(|_| !newest.may_be_older) else {
             return false;
         };
         for partition in &checkpoint.partitions {
-            if named.insert(partition.key, core).is_some() {
+            if owners.insert(partition.key, core).is_some() {
                 return false;
             }
         }
     }
-    hosted.iter().all(|partition| match named.get(&partition.key) {
+    hosted.iter().all(|partition| match owners.get(&partition.key) {
         Some(core) => *core == partition.core,
-        None => stayed(partition.key),
+        None => never_moved(partition.key),
     })
 }

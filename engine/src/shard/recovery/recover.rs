@@ -1,15 +1,14 @@
-//! Recovery: what the journals hold is written to the segments, and a new checkpoint voids them.
+//! Replays the journals into the segments, then writes checkpoints that supersede the journals.
 //!
-//! It reads checkpoints, journals and directory listings, and of segments only the blocks of extents
-//! that no flush mark covers, a frame's worth or two: its cost is bounded by the journals, whatever
-//! the size of the data. An extent that does not verify was never acknowledged, nor anything of its
-//! partition behind it: it ends that partition's log there, and no other's; one that the disk cannot read
-//! stands. Running it twice, or killing it and running it again, ends in the same state: an entry that the
-//! checkpoint's state holds already is passed over.
+//! Recovery reads checkpoints, journals and directory listings. From segments it reads only the extents above the flush
+//! mark, which amount to one or two frames. Its cost therefore depends on the journal size, not on the data size.
 //!
-//! Each core recovers its own journal, beside the others, and goes on with the shard that this leaves. That is sound while
-//! every partition lies with the core that owns it, which `places` finds out. Where one does not, all journals
-//! are replayed together first.
+//! An extent that fails verification was never acknowledged, and neither was any later batch of its partition, so that
+//! partition's log alone ends there. An unreadable extent is kept. Entries that the checkpoint already includes are
+//! skipped, so repeating or interrupting recovery leads to the same state.
+//!
+//! Cores recover their own journals in parallel and keep the resulting shard. This requires every partition to be
+//! stored with the core that owns it, which `ownership` checks. Otherwise all journals are first replayed together.
 
 use super::error::{LossPolicy, RecoveryError};
 use super::places::{checkpoints, is_in_place};
@@ -25,33 +24,32 @@ use crate::shard::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
 use crate::shard::checkpoint::newest::{Newest, newest};
 use crate::shard::state::Shard;
 
-/// Replayed batches are written out when they and what is read hold more than this share of the pool: one byte in
-/// four.
+/// Replayed batches are written to segments once they and the read buffers use more than 1/N of the pool.
 const REPLAY_SHARE: usize = 4;
 
-/// A core that finds all of its partitions in its own checkpoint and journal: see [`settle_places`].
+/// Proof that a core can recover from its own checkpoint and journal. Returned by [`prepare_recovery`].
 pub struct OwnJournal {
     core: CoreId,
-    /// Its checkpoint, if that was read already.
+    /// The core's checkpoint, if it has already been read.
     newest: Option<Newest>,
-    /// This start has replayed journals before, and frames of them were damaged.
+    /// An earlier replay of all journals during this start found corrupt frames.
     is_damaged: bool,
     policy: LossPolicy,
 }
 
 impl OwnJournal {
-    /// Whether records may be missing that this core had, without any gap that shows it.
+    /// Whether this core may have lost records without a gap that reveals the loss.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.is_damaged
     }
 }
 
-/// Replays the journal of one core into the partitions that it hosts; those of other cores are passed over.
-/// [`Shard::open`] what it gives.
+/// Replays one core's journal into the partitions that it hosts, ignoring those of other cores. Call [`Shard::open`] on
+/// the result.
 ///
 /// # Errors
-/// See [`RecoveryError`]. Nothing is lost: the journal stays as it was until the new checkpoint stands.
+/// See [`RecoveryError`]. No data is lost, because the journal is kept until the new checkpoint is durable.
 pub async fn recover<D: Disk>(
     disk: &D,
     hosted: impl Iterator<Item = HostedPartition>,
@@ -66,30 +64,31 @@ pub async fn recover<D: Disk>(
     let own = hosted.filter(|partition| partition.core == core);
     let mut recovery = Recovery::assemble(disk, own, [(core, read)].into(), [core], policy, now).await?;
     recovery.run(policy).await?;
-    let shard = recovery.shards.remove(&core).expect("it was assembled for this core");
+    let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
     Ok((shard, recovery.report))
 }
 
-/// Makes sure that each of `cores` cores has what its partitions need, and gives them by number. Where a partition may lie with
-/// another core than the one that owns it now (there were more cores or fewer, the cluster's metadata moved it, a
-/// checkpoint does not verify), the journals of every core that ever ran here are replayed together; then there is a report.
+/// Ensures that every core can recover independently, and returns one [`CoreJournal`] per core, in core order.
 ///
-/// `stayed` says whether a partition is certain to have been on its core ever since it was created. It is asked of those that no
-/// checkpoint names.
+/// A partition may be stored with another core if the core count changed, the metadata moved it, or a checkpoint is
+/// corrupt. In that case the journals of all current and former cores are replayed together and a report is returned.
+///
+/// `never_moved` returns whether a partition is certain to be on the core where it was created. It is called for
+/// partitions that are in no checkpoint.
 ///
 /// # Errors
-/// See [`RecoveryError`]. Nothing is lost: the journals stay as they were until the new checkpoints stand.
+/// See [`RecoveryError`]. No data is lost, because the journals are kept until the new checkpoints are durable.
 pub async fn settle_places<D: Disk>(
     disk: &D,
     hosted: &[HostedPartition],
     cores: u16,
-    stayed: impl Fn(PartitionKey) -> bool,
+    never_moved: impl Fn(PartitionKey) -> bool,
     policy: LossPolicy,
     now: Now,
 ) -> Result<(Vec<OwnJournal>, Option<RecoveryReport>), RecoveryError> {
     let mut found = checkpoints(disk, policy).await?;
     let all = (0..cores).map(CoreId);
-    if is_in_place(&found, hosted, cores, stayed) {
+    if is_in_place(&found, hosted, cores, never_moved) {
         let own = |core| OwnJournal {
             core,
             newest: Some(found.remove(&core).unwrap_or_default()),
@@ -110,15 +109,15 @@ pub async fn settle_places<D: Disk>(
 
 impl<D: Disk> Recovery<D> {
     async fn run(&mut self, policy: LossPolicy) -> Result<(), RecoveryError> {
-        for shown in self
+        for watermark in self
             .old
             .values_mut()
             .flat_map(|checkpoint| std::mem::take(&mut checkpoint.shown))
             .collect::<Vec<_>>()
         {
-            self.hear_of_shown(&shown);
+            self.hear_of_shown(&watermark);
         }
-        // A state voids what was written before it, wherever that lies: all of them are known before anything is replayed.
+        // A state entry supersedes its partition's earlier entries in every journal, so collect them all first.
         let mut readers = Vec::new();
         for core in self.old.keys().copied().collect::<Vec<_>>() {
             let included = Included { up_to: self.old[&core].included, older: self.older.contains(&core) };
@@ -128,8 +127,8 @@ impl<D: Disk> Recovery<D> {
             if !states.is_empty() {
                 reader.renew_states().await?;
             }
-            for unread in reader.put_unread_aside().await? {
-                self.tell_passed_over(&unread);
+            for unreadable in reader.put_unread_aside().await? {
+                self.tell_passed_over(&unreadable);
                 self.keeps_damaged.insert(core);
                 self.has_void = true;
             }
@@ -164,11 +163,12 @@ impl<D: Disk> Recovery<D> {
                     self.report.frames += 1;
                     let chunks = self.hold(bytes, proven).await?;
                     for entry in view.entries() {
-                        // They are of the frame before. A checkpoint that covers it knows better: a partition may have come and gone.
+                        // These end offsets describe the previous frame. If the checkpoint covers that frame it takes
+                        // precedence, because the partition may have moved in and out again.
                         if sequence > included + 1 {
                             entry.ends().iter().for_each(|end| self.hear_of_end(core, sequence, end));
                         }
-                        entry.shown().iter().for_each(|shown| self.hear_of_shown(shown));
+                        entry.shown().iter().for_each(|watermark| self.hear_of_shown(watermark));
                         if proven || self.is_whole(core, &entry).await? {
                             self.apply(core, sequence, &entry, &chunks);
                         }
@@ -180,7 +180,7 @@ impl<D: Disk> Recovery<D> {
                         core = core.0,
                         sequence,
                         %file,
-                        "a frame that was durable does not verify: its bytes are kept, what it held is fenced"
+                        "a flushed journal frame is corrupt; keeping the file and quarantining the affected partitions"
                     );
                     self.damaged.insert(file);
                 }
@@ -189,11 +189,11 @@ impl<D: Disk> Recovery<D> {
                     tracing::warn!(
                         core = core.0,
                         sequence,
-                        "frames of relaxed topics, acknowledged without a flush before the journal moved, are gone"
+                        "lost acknowledged records of relaxed topics that were not flushed before the journal switched files"
                     );
                 }
             }
-            // The next frame is read into what is free.
+            // Free memory for reading the next frame.
             if self.pending() > 0 && self.used() > self.disk.pool_size() / REPLAY_SHARE {
                 self.write_all().await?;
             }
@@ -212,20 +212,20 @@ impl<D: Disk> Recovery<D> {
         self.frames_max = self.frames_max.max(end.frames_max);
         self.incarnation_max = self.incarnation_max.max(end.incarnation_max);
         for file in end.headers_damaged {
-            tracing::error!(%file, "the header of a journal file is damaged: its first frame stands in for it");
+            tracing::error!(%file, "journal file header is corrupt; reconstructed it from the first frame");
         }
-        for passed in end.passed_over {
+        for skipped in end.passed_over {
             if end.loss.is_none() {
-                self.tell_passed_over(&passed);
+                self.tell_passed_over(&skipped);
             }
-            self.damaged.insert(passed.file);
+            self.damaged.insert(skipped.file);
         }
         self.losses.extend(end.loss.map(|loss| (core, loss)));
         Ok(())
     }
 
-    /// Intact journal files hold the records after a gap, and a corrupt checkpoint holds the last block of each partition. Both
-    /// would be overwritten.
+    /// Intact journal files hold the records after a gap, and a corrupt checkpoint holds the last block of each
+    /// partition. Both would be overwritten.
     async fn preserve_after_loss(&mut self) -> DiskResult<()> {
         for &core in self.losses.keys() {
             let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
@@ -249,8 +249,8 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// The missing frames may have held records of any partition. The new checkpoints store the quarantine, so it survives a
-    /// second crash before the cluster has learned of the loss.
+    /// The missing frames may have held records of any partition. The new checkpoints store the quarantine, so it
+    /// survives a second crash before the cluster has learned of the loss.
     fn quarantine_after_loss(&mut self) {
         let Some((_, cause)) = self.losses.pop_first() else { return };
         self.has_void = true;
@@ -278,28 +278,28 @@ impl<D: Disk> Recovery<D> {
     }
 
     fn tell_passed_over(&mut self, PassedOver { file, why }: &PassedOver) {
-        tracing::error!(%file, "the disk cannot read all of a journal file, and nothing is missing: {why}");
+        tracing::error!(%file, "journal file has unreadable blocks, but no durable records were lost: {why}; check the disk");
         self.report.passed_over += 1;
     }
 
-    /// Copies a frame into memory, where its batches wait for the writer: into the pool, once what waits there is
-    /// written if it does not fit beside; or beside the pool, one frame at a time, if it never would.
-    async fn hold(&self, frame: &[u8], proven: bool) -> DiskResult<Vec<D::Chunk>> {
+    /// Copies a frame into buffers, where its batches wait for the segment writer. If the pool is too full, pending
+    /// batches are written out first. A frame that still does not fit is allocated outside the pool, one at a time.
+    async fn hold(&self, frame: &[u8], is_flushed: bool) -> DiskResult<Vec<D::Chunk>> {
         let disk = &self.disk;
-        // To look for extents takes a buffer more.
-        let beside = disk.pool_size() / WRITER_SHARE + if proven { 0 } else { IO_BYTES_MAX };
-        let needs = frame.len().next_multiple_of(IO_BYTES_MAX) + beside;
+        // Verifying extents needs one more buffer.
+        let headroom = disk.pool_size() / WRITER_SHARE + if is_flushed { 0 } else { IO_BYTES_MAX };
+        let needs = frame.len().next_multiple_of(IO_BYTES_MAX) + headroom;
         if needs > disk.pool_free() {
             self.write_all().await?;
         }
         let fits = needs <= disk.pool_free();
-        let held = frame.chunks(IO_BYTES_MAX).map(|part| {
+        let chunks = frame.chunks(IO_BYTES_MAX).map(|part| {
             let pooled = if fits { disk.take(part.len()) } else { None };
             let mut buffer = pooled.unwrap_or_else(|| disk.take_beside(part.len()));
             buffer[..part.len()].copy_from_slice(part);
             disk.seal(buffer, part.len())
         });
-        Ok(held.collect())
+        Ok(chunks.collect())
     }
 
     fn used(&self) -> usize {
@@ -310,9 +310,9 @@ impl<D: Disk> Recovery<D> {
         self.shards.values().map(|s| s.inner.state.borrow().tails.unwritten()).sum()
     }
 
-    /// Writes everything replayed so far into segments and lets go of its memory.
+    /// Writes all replayed batches to their segments and releases their memory.
     async fn write_all(&self) -> DiskResult<()> {
-        // One after the other: memory that one gives back wakes only its own lanes.
+        // Run the shards sequentially, because memory released by a shard wakes only its own workers.
         for shard in self.shards.values() {
             shard.write_everything().await?;
         }

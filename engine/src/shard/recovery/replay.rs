@@ -1,19 +1,18 @@
-//! Reads one core's frames back in sequence order.
+//! Reads one core's journal frames in sequence order.
 //!
-//! A frame with extents says only with a later flush mark that their blocks are in their segments. So
-//! such a frame is handed on when the marks behind it are known: a second reader runs ahead until one
-//! of them covers it, which is a frame or two, or to the end of the log.
+//! Only a later flush mark proves that a frame's extents reached their segments. Before such a frame is returned, a
+//! second reader scans ahead until a mark covers it, usually within two frames, or until the journal ends.
 //!
-//! A block that the disk cannot read stops the start only if a frame that counts may lie in it:
+//! An unreadable block prevents startup only if it may contain a frame that recovery needs:
 //!
-//! | where it lies | |
+//! | Location of the block | Action |
 //! |---|---|
-//! | in a frame that a checkpoint covers, with one above found behind it | passed over |
-//! | at or above the first frame of a later file | it does not count |
-//! | behind the end of the frames, and no frame begins there | passed over |
-//! | in frames that only were written before the journal moved | passed over: they were not promised |
-//! | in the header of a file | its first frame tells; zeros say that there never was one |
-//! | anywhere else | the disk's error: what it held may have been acknowledged. [`LossPolicy::Replicate`] continues |
+//! | in a checkpointed frame, if the first frame above the checkpoint is found | skip it |
+//! | at or above the first sequence number of a later file | ignore it |
+//! | after the last frame, if no frame begins there | skip it |
+//! | in frames left unflushed when the journal switched files | skip it; durability was not promised |
+//! | in a file header | use the first frame; zeros there mean that the file was never used |
+//! | anywhere else | fail, as it may hold acknowledged records; [`LossPolicy::Replicate`] continues |
 
 use std::collections::VecDeque;
 
@@ -30,59 +29,59 @@ use crate::journal::{
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::decode_state;
 
-/// How the name begins of a journal file that is kept for the damage in it, or for a block that cannot be read.
+/// The name prefix of a journal file that is set aside because it is corrupt or partly unreadable.
 const KEPT_ASIDE: &str = "damaged-";
 
-/// The name of a journal file that is kept aside. An empty file has it from before the checkpoints that cover the
-/// damage: a start that is cut short between those and the renaming would forget.
+/// Returns the name under which a journal file is set aside. An empty file of this name is created before the
+/// checkpoints that cover the corruption, so that a crash before the rename cannot hide it.
 pub(crate) fn kept_aside(file: &FileName) -> FileName {
     file.parent().expect("a journal file has a directory").join(format_args!("{KEPT_ASIDE}{}", file.base()))
 }
 
-/// What a core's checkpoint covers.
+/// The part of the journal that a core's checkpoint covers.
 #[derive(Clone, Copy, Debug)]
 pub struct Included {
-    /// Frames up to here.
+    /// The sequence number of the last covered frame.
     pub up_to: u64,
-    /// It may be the older one, and journal files that are in use again were let go of by the newer.
+    /// This may be the older of the two checkpoints, so the newer one may have released journal files for reuse.
     pub older: bool,
 }
 
-/// More blocks of one file that cannot be read are no bad spot: the disk is broken.
+/// With more unreadable blocks than this in one file, the disk is considered broken.
 const UNREADABLE_BLOCKS_MAX: usize = 64;
 
-/// What the reader met.
+/// The result of reading one journal frame.
 pub enum ReadFrame<'a> {
-    /// A frame that verifies.
+    /// A valid frame.
     Frame {
-        /// Its number.
+        /// The frame's sequence number.
         sequence: u64,
-        /// What it holds.
+        /// The frame's header and entries.
         view: FrameView<'a>,
-        /// Its bytes up to the padding.
+        /// The encoded frame, without padding.
         bytes: &'a [u8],
-        /// A flush mark covers it, blocks of its extents included.
+        /// Whether a flush mark covers the frame, including the blocks of its extents.
         proven: bool,
     },
-    /// A frame that was durable once and does not verify now.
+    /// A frame that was durable and is now corrupt.
     Damaged {
-        /// Its number.
+        /// The frame's sequence number.
         sequence: u64,
-        /// Where it should be.
+        /// The file that should contain the frame.
         file: FileName,
-        /// … and at which byte.
+        /// The frame's expected byte position in that file.
         position: u64,
     },
-    /// A frame that was acknowledged, as relaxed topics have it, and no flush promised: it is gone.
+    /// A lost frame of relaxed topics, which was acknowledged but never flushed.
     Unflushed {
-        /// Its number.
+        /// The frame's sequence number.
         sequence: u64,
     },
 }
 
-/// What `advance` came to.
+/// The result of `advance`.
 enum Met {
-    /// This frame, verified, in the scratch buffer.
+    /// The frame with this sequence number is verified and in the scratch buffer.
     Frame(u64),
     Damaged {
         sequence: u64,
@@ -92,32 +91,32 @@ enum Met {
     Unflushed(u64),
 }
 
-/// What is known when there are no more frames.
+/// What the reader learned about a journal. It is complete once the last frame has been read.
 #[derive(Clone, Debug, Default)]
 pub struct ReplayEnd {
     pub(crate) files: u64,
-    /// Files that earlier starts kept aside.
+    /// The number of files that earlier starts set aside.
     pub(crate) kept_aside: u64,
-    /// Those that an earlier start was about to keep aside.
+    /// Files still to be set aside, including those marked by an interrupted start.
     pub(crate) to_keep: Vec<FileName>,
-    /// The highest number seen in any frame or file header, void ones too.
+    /// The highest sequence number in any frame or file header, including abandoned frames.
     pub(crate) sequence_max: u64,
-    /// Frames that fit a file at most.
+    /// The maximum number of frames that fit in one file.
     pub(crate) frames_max: u64,
     pub(crate) incarnation_max: u64,
-    /// Frames lie behind the end that were never acknowledged as flushed.
+    /// Whether frames that were never acknowledged as flushed follow the end of the journal.
     pub torn: bool,
-    /// A frame begins at the end, and is not whole.
+    /// Whether the journal ends with an incomplete frame.
     pub begun: bool,
-    /// A file that failed holds frames that only the header of a later one calls void.
+    /// Whether a failed file contains frames that only a later file's header marks as abandoned.
     pub(crate) has_void: bool,
-    /// Files whose header does not verify: their first frame stands in for it.
+    /// Files whose corrupt header was reconstructed from their first frame.
     pub headers_damaged: Vec<FileName>,
-    /// The same where that is no damage: a power cut came before the flush of a late header.
+    /// Files whose header was reconstructed because power failed before its deferred flush. This is not corruption.
     pub(super) headers_late: Vec<FileName>,
-    /// Files with something that could not be read and does not count.
+    /// Files with unreadable blocks that recovery does not need.
     pub(crate) passed_over: Vec<PassedOver>,
-    /// The highest flush mark found; whatever else proves that a frame was flushed included.
+    /// The highest sequence number known to be flushed, from flush marks or other evidence.
     pub(super) flush_mark: u64,
     /// The first error that the [`LossPolicy`] tolerated.
     pub(super) loss: Option<RecoveryError>,
@@ -133,44 +132,42 @@ impl ReplayEnd {
         Ok(())
     }
 
-    /// What stood in the place of a file's header before its last use stands there still; `header` is what its first frame says.
+    /// Records a file whose latest header never reached the disk. `header` is reconstructed from its first frame.
     fn note_lost(&mut self, file: &FileName, header: FileHeader) {
         let may_be_late = header.was_unflushed(header.first_sequence() - 1);
         let files = if may_be_late { &mut self.headers_late } else { &mut self.headers_damaged };
         files.push(file.clone());
     }
 
-    /// Files whose own header may not have been read.
+    /// The files whose header may have been reconstructed instead of read.
     pub(super) fn stood_in_for(&self) -> impl Iterator<Item = &FileName> {
-        let passed = self.passed_over.iter().map(|passed| &passed.file);
-        self.headers_damaged.iter().chain(&self.headers_late).chain(passed)
+        let skipped = self.passed_over.iter().map(|skipped| &skipped.file);
+        self.headers_damaged.iter().chain(&self.headers_late).chain(skipped)
     }
 }
 
-/// Walks the files of a core by incarnation, and the frames of each in order. Only `make_sure` writes; it flushes what it reads, and
-/// leaves it to others to tell what was wrong.
+/// Iterates over a core's journal files in incarnation order, and over the frames of each. It flushes the files that it
+/// reads, but only the methods in `stabilize` write to them. The caller logs any problems.
 pub struct FrameReader<D: Disk> {
     pub(super) disk: D,
     pub(super) files: VecDeque<File<D>>,
-    /// Files of earlier uses lie beside these, and were not needed.
+    /// Whether older journal files exist that did not need to be read.
     pub(super) passed_older: bool,
     window: Window<D>,
     scratch: Vec<u8>,
-    /// Where the next frame is looked for in the first file.
+    /// The position of the next frame in the first of `files`.
     pub(super) position: u64,
-    /// Its number.
+    /// The sequence number of the next frame.
     expected: u64,
-    /// Whose frames.
     pub(super) core: CoreId,
-    /// Frames up to there are in a checkpoint.
+    /// The frames that the checkpoint covers.
     included: Included,
     policy: LossPolicy,
     pub(super) end: ReplayEnd,
 }
 
 impl<D: Disk> FrameReader<D> {
-    /// Opens the journals of `core`. Files that hold only frames that are `included` in a checkpoint are passed
-    /// over unread.
+    /// Opens the journal of `core`. Files whose frames are all `included` in the checkpoint are skipped.
     ///
     /// # Errors
     /// See [`RecoveryError`].
@@ -206,7 +203,7 @@ impl<D: Disk> FrameReader<D> {
                     continue;
                 }
             };
-            let mut pass = |why| end.passed_over.push(PassedOver { file: entry.name.clone(), why });
+            let mut skip = |why| end.passed_over.push(PassedOver { file: entry.name.clone(), why });
             let header = match opened {
                 Opened::Used(header) => header,
                 Opened::FrameOfLater { header, frame } => {
@@ -222,14 +219,14 @@ impl<D: Disk> FrameReader<D> {
                     header
                 }
                 Opened::FirstFrame(header) => {
-                    pass("its first frame says what its header did");
+                    skip("the header was reconstructed from the first frame");
                     header
                 }
                 Opened::NoFrame => {
-                    pass("no frame was ever written to it");
+                    skip("the file was never used");
                     continue;
                 }
-                // It was prepared and never used, or its reuse never began.
+                // The file was preallocated but never used, or its reuse never began.
                 Opened::Unused => continue,
             };
             end.incarnation_max = end.incarnation_max.max(header.incarnation());
@@ -237,7 +234,7 @@ impl<D: Disk> FrameReader<D> {
             files.push(File { name: entry.name.clone(), handle, header, bytes: entry.len });
         }
         for (index, frame) in frames {
-            // Each use has an incarnation of its own: a frame of another file's went astray.
+            // Each use of a file has a unique incarnation. If another file has this one, the write was misdirected.
             if files.iter().all(|f: &File<D>| f.header.incarnation() != frame.incarnation()) {
                 let file = &mut files[index];
                 end.note_lost(&file.name, frame);
@@ -247,9 +244,8 @@ impl<D: Disk> FrameReader<D> {
             }
         }
         files.sort_by_key(|f| f.header.incarnation());
-        // A killed broker may not have flushed what is read here. A header says which frames of earlier files are
-        // void: were it gone at the next start, they would come back. And what readers are shown from now on would
-        // stand in the new checkpoint alone.
+        // A killed broker may not have flushed these files. Losing a header later would revive the abandoned frames of
+        // earlier files, and records that become visible now would depend on the new checkpoint alone.
         if !files.is_empty() {
             let handles: Vec<D::File> = files.iter().map(|f: &File<D>| f.handle.clone()).collect();
             disk.flush_all(&handles).await?;
@@ -257,7 +253,7 @@ impl<D: Disk> FrameReader<D> {
         let mut files = VecDeque::from(files);
         let found = files.len();
         while files.get(1).is_some_and(|next| next.header.first_sequence() <= up_to + 1) {
-            // One that another has taken the place of from its first frame on has failed.
+            // A file that was replaced starting at its first frame must have failed.
             end.has_void |= files[0].header.first_sequence() == up_to + 1;
             files.pop_front();
         }
@@ -282,16 +278,16 @@ impl<D: Disk> FrameReader<D> {
         })
     }
 
-    /// The newest state of each partition that the frames behind the checkpoint hold: entries of that partition under a
-    /// lower generation are void, wherever they lie. Reads on from here, and leaves the reader where it is.
+    /// Returns each partition's newest state entry after the checkpoint, without advancing the reader. A state entry
+    /// supersedes all of its partition's entries with a lower generation, in any journal.
     ///
     /// # Errors
     /// See [`RecoveryError`].
     pub async fn states(&self) -> Result<Vec<PartitionState>, RecoveryError> {
         let mut newest: FxHashMap<PartitionKey, PartitionState> = FxHashMap::default();
-        // Where a first frame stands in for a header, nobody says what the file may hold.
-        let stands_in = self.end.stood_in_for().next().is_some();
-        if !stands_in && !self.files.iter().any(|file| file.header.may_hold_states()) {
+        // A reconstructed header does not say whether the file contains state entries.
+        let has_reconstructed_header = self.end.stood_in_for().next().is_some();
+        if !has_reconstructed_header && !self.files.iter().any(|file| file.header.may_hold_states()) {
             return Ok(Vec::new());
         }
         let mut ahead = self.ahead();
@@ -310,7 +306,7 @@ impl<D: Disk> FrameReader<D> {
                     None => is_known = false,
                 }
             }
-            // Its checksum holds: who wrote it says it in another way.
+            // The frame's checksum is valid, so a state that cannot be decoded must use a newer format.
             if let Some(file) = ahead.files.front().filter(|_| !is_known) {
                 return Err(RecoveryError::Newer(file.name.clone()));
             }
@@ -320,7 +316,7 @@ impl<D: Disk> FrameReader<D> {
         Ok(states)
     }
 
-    /// Another reader that stands where this one does.
+    /// Returns an independent reader at the same position.
     pub(super) fn ahead(&self) -> FrameReader<D> {
         FrameReader {
             disk: self.disk.clone(),
@@ -337,13 +333,13 @@ impl<D: Disk> FrameReader<D> {
         }
     }
 
-    /// What is known about the end. Call it after `next` returned `None`.
+    /// Returns the summary of the journal. Call it after `next` has returned `None`.
     #[must_use]
     pub fn end(self) -> ReplayEnd {
         self.end
     }
 
-    /// The next frame, or damage; `None` where the log ends.
+    /// Returns the next frame, which may be corrupt or lost, or `None` at the end of the journal.
     ///
     /// # Errors
     /// See [`RecoveryError`].
@@ -356,12 +352,14 @@ impl<D: Disk> FrameReader<D> {
             Some(Met::Unflushed(sequence)) => return Ok(Some(ReadFrame::Unflushed { sequence })),
             Some(Met::Frame(sequence)) => sequence,
         };
-        let incarnation = self.files.front().expect("it holds the frame").header.incarnation();
-        let view = FrameView::verify(&self.scratch, incarnation, sequence).expect("just verified");
+        let incarnation = self.files.front().expect("the first file contains the frame").header.incarnation();
+        let view =
+            FrameView::verify(&self.scratch, incarnation, sequence).expect("advance verified the frame");
         if view.entries().any(|e| e.kind == EntryKind::Extent) && self.end.flush_mark < sequence {
             self.end.flush_mark = self.mark_ahead(sequence).await?;
         }
-        let view = FrameView::verify(&self.scratch, incarnation, sequence).expect("just verified");
+        let view =
+            FrameView::verify(&self.scratch, incarnation, sequence).expect("advance verified the frame");
         Ok(Some(ReadFrame::Frame {
             sequence,
             view,
@@ -370,22 +368,22 @@ impl<D: Disk> FrameReader<D> {
         }))
     }
 
-    /// The highest flush mark that is known when one is found at or above `sequence`, or the log ends.
+    /// Scans ahead until a flush mark covers `sequence` or the journal ends. Returns the highest mark found.
     async fn mark_ahead(&self, sequence: u64) -> Result<u64, RecoveryError> {
         let mut ahead = self.ahead();
         while ahead.end.flush_mark < sequence && ahead.advance().await?.is_some() {}
         Ok(ahead.end.flush_mark)
     }
 
-    /// Goes to the next frame, or over damage.
+    /// Advances past the next frame or corrupt region.
     async fn advance(&mut self) -> Result<Option<Met>, RecoveryError> {
         loop {
             let Some(file) = self.files.front() else { return Ok(None) };
             let (incarnation, expected) = (file.header.incarnation(), self.expected);
-            // A later file begins here: what this one holds from here on was given up when it failed.
+            // A later file takes over here. Any further frames in this file were abandoned when it failed.
             if self.files.iter().skip(1).any(|later| later.header.first_sequence() <= expected) {
                 self.look_for_void(incarnation).await;
-                self.next_file("a later file begins before it");
+                self.next_file("a later file supersedes those blocks");
                 continue;
             }
             let unreadable = self.load(self.position).await?;
@@ -400,10 +398,10 @@ impl<D: Disk> FrameReader<D> {
             }
             let claimed = FrameHeader::peek(&self.scratch)
                 .is_some_and(|h| h.incarnation() == incarnation && h.sequence() == expected);
-            // The frames of this file end here, or are broken here. What comes later tells which.
+            // This is either the end of the file's frames or corruption. Later frames and files show which.
             let later = self.look_ahead().await?;
             self.end.flush_mark = self.end.flush_mark.max(later.flush_mark);
-            // The first of those that are missing that no checkpoint has.
+            // The first missing frame that the checkpoint does not cover.
             let missing = expected.max(self.included.up_to + 1);
             if let Some((position, sequence)) = later.next.filter(|(_, sequence)| *sequence <= missing) {
                 (self.position, self.expected) = (position, sequence);
@@ -415,26 +413,26 @@ impl<D: Disk> FrameReader<D> {
             let promised = !self.files.iter().skip(1).any(|later| later.header.was_unflushed(missing));
             let verdict = judge(ScanEnd { missing, flush_mark: later.flush_mark });
             let is_before = |at: u64| later.next.is_none_or(|(next, _)| at < next);
-            let counts = match verdict {
+            let needed_block_error = match verdict {
                 _ if !promised => None,
                 Verdict::Damaged => {
                     unreadable.or(later.unreadable.filter(|(at, _)| is_before(*at)).map(|u| u.1))
                 }
-                // It may have been durable, and a mark that says so may be what cannot be read.
+                // The frame may have been durable, and the flush mark that proves it may be in an unreadable block.
                 Verdict::Torn if claimed => unreadable.or(later.unreadable.map(|(_, error)| error)),
                 Verdict::Torn => unreadable,
             };
-            if let Some(error) = counts {
+            if let Some(error) = needed_block_error {
                 self.end.tolerate(self.policy, error.into())?;
             }
-            let file = self.files.front().expect("still the same");
-            let damaged =
+            let file = self.files.front().expect("the current file has not changed");
+            let corrupt =
                 Met::Damaged { sequence: missing, file: file.name.clone(), position: self.position };
             match (verdict, later.next) {
                 (_, next) if !promised => {
                     match next {
                         Some((position, sequence)) => (self.position, self.expected) = (position, sequence),
-                        None => self.next_file("what was written there was not promised"),
+                        None => self.next_file("those blocks held only unflushed records of relaxed topics"),
                     }
                     return Ok(Some(Met::Unflushed(missing)));
                 }
@@ -445,25 +443,25 @@ impl<D: Disk> FrameReader<D> {
                 (Verdict::Damaged, Some((position, sequence))) => {
                     self.position = position;
                     self.expected = sequence;
-                    // One between was not durable: the log ends before it.
+                    // A frame in the gap was never durable, so the journal ends before it.
                     if sequence > self.end.flush_mark + 1 {
                         self.end.torn = true;
                         self.files.clear();
                     }
-                    return Ok(Some(damaged));
+                    return Ok(Some(corrupt));
                 }
                 (Verdict::Damaged, None) => {
-                    // The newer checkpoint let go of the file that had it.
+                    // The lost newer checkpoint had released the file that contained the frame.
                     if self.included.older && self.files.len() > 1 {
                         self.end.tolerate(self.policy, self.gap_before(&self.files[1]))?;
                     }
-                    self.next_file("a later file begins before it");
-                    return Ok(Some(damaged));
+                    self.next_file("a later file supersedes those blocks");
+                    return Ok(Some(corrupt));
                 }
                 (Verdict::Torn, _) => {
                     self.end.torn |= later.any;
                     self.end.begun = claimed;
-                    self.pass_over("the log ends before it");
+                    self.pass_over("the journal ends before those blocks");
                     self.files.clear();
                     return Ok(None);
                 }
@@ -476,11 +474,11 @@ impl<D: Disk> FrameReader<D> {
         RecoveryError::JournalGap { core, included, first }
     }
 
-    /// Notes whether a frame begins where those of this file end that count. Nothing depends on what cannot be read there.
+    /// Records whether an abandoned frame follows this file's last needed frame. A read error there is harmless.
     async fn look_for_void(&mut self, incarnation: u64) {
-        let met_unreadable = self.window.met_unreadable;
+        let saw_unreadable = self.window.met_unreadable;
         let is_read = matches!(self.load(self.position).await, Ok(None));
-        self.window.met_unreadable = met_unreadable;
+        self.window.met_unreadable = saw_unreadable;
         let is_frame =
             FrameHeader::peek(&self.scratch).is_some_and(|header| header.incarnation() == incarnation);
         self.end.has_void |= is_frame || !is_read;
@@ -496,26 +494,27 @@ impl<D: Disk> FrameReader<D> {
         }
     }
 
-    /// What could not be read of the file that is left does not count.
+    /// Records why the unreadable blocks of the current file, if any, can be skipped.
     fn pass_over(&mut self, why: &'static str) {
         if let Some(file) = self.files.front().filter(|_| self.window.met_unreadable) {
             self.end.passed_over.push(PassedOver { file: file.name.clone(), why });
         }
     }
 
-    /// Looks at what lies behind the end of this file's valid frames: the flush marks of later
-    /// frames, and later files, each of which was begun only after everything before it was flushed.
+    /// Scans past this file's last valid frame for evidence of flushes: the flush marks of later frames, and later
+    /// files, each of which was started only after everything before it was flushed.
     async fn look_ahead(&mut self) -> Result<Later, RecoveryError> {
         let mut later = Later::default();
         for file in self.files.iter().skip(1) {
             later.flush_mark = later.flush_mark.max(file.header.first_sequence().saturating_sub(1));
         }
-        let file = self.files.front().expect("called with a file");
+        let file = self.files.front().expect("the reader has a current file");
         let (incarnation, bytes) = (file.header.incarnation(), file.bytes);
         let (mut position, mut unreadable) = (self.position + BLOCK as u64, 0);
         let lost = next_incarnation(self.end.incarnation_max, self.core.0);
-        let is_of_lost = |block: &[u8]| FrameHeader::peek(block).is_some_and(|h| h.incarnation() == lost);
-        later.is_used_again = is_of_lost(&self.scratch);
+        let has_lost_incarnation =
+            |block: &[u8]| FrameHeader::peek(block).is_some_and(|h| h.incarnation() == lost);
+        later.is_used_again = has_lost_incarnation(&self.scratch);
         while position < bytes {
             if let Some(error) = self.load(position).await? {
                 unreadable += 1;
@@ -527,19 +526,19 @@ impl<D: Disk> FrameReader<D> {
                 position += BLOCK as u64;
                 continue;
             }
-            later.is_used_again |= is_of_lost(&self.scratch);
+            later.is_used_again |= has_lost_incarnation(&self.scratch);
             let header = FrameHeader::peek(&self.scratch)
                 .filter(|h| h.incarnation() == incarnation && h.sequence() >= self.expected);
-            let whole =
+            let valid =
                 header.filter(|h| FrameView::verify(&self.scratch, incarnation, h.sequence()).is_ok());
-            let Some(header) = whole else {
+            let Some(header) = valid else {
                 position += BLOCK as u64;
                 continue;
             };
             later.any = true;
             later.flush_mark = later.flush_mark.max(header.flush_mark());
             self.end.sequence_max = self.end.sequence_max.max(header.sequence());
-            // A write that went astray may have put a later frame before those that follow here.
+            // A misdirected write may have put a later frame first, so take the lowest sequence number.
             if later.next.is_none_or(|(_, lowest)| header.sequence() < lowest) {
                 later.next = Some((position, header.sequence()));
             }
@@ -548,22 +547,22 @@ impl<D: Disk> FrameReader<D> {
         Ok(later)
     }
 
-    /// Puts the frame at `position` of the first file into the scratch buffer, see [`Window::load`].
+    /// Loads the frame at `position` of the first file into the scratch buffer. See [`JournalReadWindow::load`].
     async fn load(&mut self, position: u64) -> DiskResult<Option<DiskError>> {
-        let file = self.files.front().expect("called with a file");
+        let file = self.files.front().expect("the reader has a current file");
         self.window.load(&self.disk, file, position, &mut self.scratch).await
     }
 }
 
-/// What lies behind the end of the valid frames.
+/// The result of scanning past the last valid frame.
 #[derive(Default)]
 struct Later {
     flush_mark: u64,
     any: bool,
-    /// Frames lie there whose late header a power cut took: a checkpoint had let go of this file.
+    /// The file was reused after a checkpoint released it, but power failed before its new header was flushed.
     is_used_again: bool,
-    /// The next frame of this file that verifies: where, and its number.
+    /// The position and sequence number of the next valid frame in this file.
     next: Option<(u64, u64)>,
-    /// The first block that the disk cannot read: where, and what it said.
+    /// The position and error of the first unreadable block.
     unreadable: Option<(u64, DiskError)>,
 }

@@ -1,11 +1,11 @@
-//! One journal file as recovery reads it: in large chunks, and around blocks that the disk cannot read.
+//! Reads one journal file in large chunks, working around unreadable blocks.
 
 use super::error::{LossPolicy, RecoveryError};
 use crate::base::CoreId;
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX};
 use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, may_be_of};
 
-/// A journal file that was used.
+/// An open journal file that has been written to.
 #[derive(Clone)]
 pub(crate) struct File<D: Disk> {
     pub(crate) name: FileName,
@@ -14,39 +14,39 @@ pub(crate) struct File<D: Disk> {
     pub(crate) bytes: u64,
 }
 
-/// A journal file with something in it that the disk cannot read, and why nothing of that counts.
+/// A journal file with unreadable blocks, and the reason why recovery does not need them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PassedOver {
     pub(crate) file: FileName,
     pub(crate) why: &'static str,
 }
 
-/// What the first blocks of a journal file say.
+/// The state of a journal file, determined from its header and first frame.
 pub(crate) enum Opened {
-    /// It holds frames of this use.
+    /// The header is valid and current.
     Used(FileHeader),
-    /// Its header does not verify: its first frame names incarnation and number too.
+    /// The header is corrupt. Its incarnation and first sequence number were taken from the first frame.
     FrameForHeader(FileHeader),
-    /// The same where the header is zeros, as before the file's first use.
+    /// The header is all zeros, as in an unused file, and was reconstructed from the first frame.
     FrameBehindZeros(FileHeader),
-    /// The same where the disk cannot read the header.
+    /// The header is unreadable and was reconstructed from the first frame.
     FirstFrame(FileHeader),
-    /// It holds frames of this use, and its first one is of a later use: the header of that one was lost, or the
-    /// frame belongs to another file.
+    /// The header is valid, but the first frame has a later incarnation. Either the newer header was lost, or the frame
+    /// is a misdirected write that belongs to another file.
     FrameOfLater { header: FileHeader, frame: FileHeader },
-    /// It was prepared and never used.
+    /// The file was preallocated but never used.
     Unused,
-    /// The same, though the disk cannot read its header: no frame was ever written to it.
+    /// The header is unreadable, but no frame was ever written to the file.
     NoFrame,
 }
 
-/// The chunk of a file that was read last. No more of them: a frame may be larger than the memory that readers
-/// may have.
+/// Holds the most recently read chunk of a journal file. Only one chunk is kept, because a frame can be larger than the
+/// readers' share of the pool.
 pub(crate) struct Window<D: Disk> {
     chunk: Option<D::Chunk>,
-    /// Its position in the file.
+    /// The chunk's position in the file.
     start: u64,
-    /// Something of the file could not be read.
+    /// Whether any read of this file hit an unreadable block.
     pub(crate) met_unreadable: bool,
 }
 
@@ -55,11 +55,11 @@ impl<D: Disk> Window<D> {
         Window { chunk: None, start: 0, met_unreadable: false }
     }
 
-    /// Puts the frame at `position` (its first block, if no frame of the file's use is there) into `scratch`. Where
-    /// the disk cannot read all of it this is its error, and `scratch` has the first block if that could be read.
+    /// Copies the frame at `position` into `scratch`, or just one block if no frame of the file's incarnation starts
+    /// there. If a block is unreadable, returns `Ok(Some(error))` and leaves at most the first block in `scratch`.
     ///
     /// # Errors
-    /// The disk's, where it is none of reading a block.
+    /// A disk error other than an unreadable block.
     pub(crate) async fn load(
         &mut self,
         disk: &D,
@@ -80,14 +80,15 @@ impl<D: Disk> Window<D> {
         if unreadable.is_some() {
             scratch.truncate(BLOCK);
         }
-        // What is replayed of a large frame may need all the memory that there is.
+        // Replaying a large frame may need all available memory.
         if bytes > IO_BYTES_MAX {
             self.chunk = None;
         }
         Ok(unreadable)
     }
 
-    /// Fills `scratch`, which begins at `position`, up to so many bytes, as far as the file goes; or says why not.
+    /// Extends `scratch`, which starts at `position`, to `bytes` bytes or the end of the file. Returns
+    /// `Ok(Some(error))` at an unreadable block.
     async fn fill(
         &mut self,
         disk: &D,
@@ -98,14 +99,14 @@ impl<D: Disk> Window<D> {
     ) -> DiskResult<Option<DiskError>> {
         while scratch.len() < bytes {
             let at = position + scratch.len() as u64;
-            if let Some(held) = self.from(at) {
-                scratch.extend_from_slice(&held[..held.len().min(bytes - scratch.len())]);
+            if let Some(buffered) = self.from(at) {
+                scratch.extend_from_slice(&buffered[..buffered.len().min(bytes - scratch.len())]);
                 continue;
             }
             if at >= file.bytes {
                 break;
             }
-            // Its memory may be what the next read waits for.
+            // Release the buffer first, because the next read may wait for its memory.
             self.chunk = None;
             let chunk = match read_narrowing(disk, &file.handle, at).await? {
                 Read::All(chunk) | Read::Part(chunk) if chunk.is_empty() => break,
@@ -124,25 +125,25 @@ impl<D: Disk> Window<D> {
         Ok(None)
     }
 
-    /// What is held from a position on.
+    /// Returns the buffered bytes from file position `at` onward.
     fn from(&self, at: u64) -> Option<&[u8]> {
         let skip = usize::try_from(at.checked_sub(self.start)?).ok()?;
-        self.chunk.as_deref()?.get(skip..).filter(|held| !held.is_empty())
+        self.chunk.as_deref()?.get(skip..).filter(|buffered| !buffered.is_empty())
     }
 }
 
-/// What a read from a position on gave.
+/// The result of `read_narrowing`.
 enum Read<C> {
-    /// A large chunk.
+    /// The full-size read succeeded.
     All(C),
-    /// A smaller one: in the large one is something that the disk cannot read.
+    /// Only a smaller read succeeded, because the full range contains an unreadable block.
     Part(C),
     /// Not even the first block can be read.
     Nothing(DiskError),
 }
 
-/// Reads as much from a position on as the disk can, in powers of two of blocks: one bad block must not take
-/// its sound neighbours with it.
+/// Reads a chunk at `at`, halving its size after each I/O error so that a bad block does not hide the valid blocks
+/// before it.
 async fn read_narrowing<D: Disk>(disk: &D, file: &D::File, at: u64) -> DiskResult<Read<D::Chunk>> {
     let mut want = IO_BYTES_MAX;
     loop {
@@ -156,12 +157,12 @@ async fn read_narrowing<D: Disk>(disk: &D, file: &D::File, at: u64) -> DiskResul
     }
 }
 
-/// What opens a journal file. The first frame names incarnation and number under its own checksum: it stands in
-/// for a header that does not verify, cannot be read, was lost, or is that of an earlier use (if no other file is
-/// of that use), for a frame is written only behind its header.
+/// Reads a journal file's header. A frame is only written after its file's header, and carries the incarnation and
+/// sequence number under its own checksum. The first frame can therefore replace a header that is corrupt, unreadable,
+/// lost, or left from an earlier incarnation (provided that no other file has the frame's incarnation).
 ///
-/// That holds for a file whose latest use left no frame, too: nothing was flushed in it then, and what
-/// stands in front is a frame of the use before, which a checkpoint covers, or zeros.
+/// This is also safe if the file's latest incarnation wrote no frame. Nothing was flushed in it then, and the file
+/// starts with zeros or with an old frame that a checkpoint covers.
 ///
 /// # Errors
 /// See [`RecoveryError`].
@@ -178,7 +179,7 @@ pub(crate) async fn open_journal<D: Disk>(
             return Err(RecoveryError::Newer(name.clone()));
         }
         Ok(block) => {
-            // Another core's went astray.
+            // A header of another core is a misdirected write.
             let header = FileHeader::read(&block).filter(|header| header.core() == core.0);
             (header, block.iter().all(|b| *b == 0), None)
         }
@@ -221,8 +222,8 @@ pub(crate) async fn open_journal<D: Disk>(
     }
 }
 
-/// Whether the first block behind `header` claims to begin a frame of a later use. It alone is read: what a start
-/// reads of files that are passed over must not grow with their frames.
+/// Whether the block after `header` claims to start a frame of a later incarnation. Only that block is read, so that
+/// the cost of skipping a file does not depend on its frame sizes.
 async fn is_of_later_use<D: Disk>(
     disk: &D,
     core: CoreId,
@@ -238,9 +239,9 @@ async fn is_of_later_use<D: Disk>(
     }
 }
 
-/// What stands behind the header.
+/// The data that follows the file header.
 enum FirstFrame {
-    /// A frame, or what else is there: its first block.
+    /// The whole frame, or at least the first block if no frame starts there.
     Bytes(Vec<u8>),
     Unreadable(DiskError),
 }

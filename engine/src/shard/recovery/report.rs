@@ -1,38 +1,36 @@
-//! What recovery found and did.
+//! The summary of a recovery.
 
 use crate::base::PartitionKey;
 
-/// What recovery found and did.
+/// Counts of the work done and the problems found during recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Journal files read.
     pub journals: u64,
-    /// Frames replayed: those that no checkpoint covered.
+    /// Frames replayed because no checkpoint covered them.
     pub frames: u64,
     /// Batches that were not in their segments yet.
     pub batches: u64,
-    /// Their bytes.
+    /// Journal bytes of the replayed batches.
     pub bytes: u64,
-    /// Partitions that were cut, or came from another core, since the last checkpoint.
+    /// Partitions that were truncated, or moved from another core, since the last checkpoint.
     pub states: u64,
-    /// Batches among them whose whole blocks were in their segments.
+    /// Replayed batches whose full blocks had been written directly to their segments.
     pub extents: u64,
-    /// Extents above every flush mark: their blocks were read and checked.
+    /// Extents above the flush mark, whose blocks were read back and verified.
     pub extents_read: u64,
-    /// Of these, the ones that did not verify: their partition's log ends there.
+    /// Extents that failed verification. Each ends its partition's log.
     pub extents_torn: u64,
-    /// Frames that were durable once and do not verify now.
+    /// Frames that were durable and are now corrupt.
     pub frames_damaged: u64,
-    /// Journal files that earlier starts kept aside, for such frames or for blocks that the disk could not read.
+    /// Journal files that earlier starts set aside because of corrupt frames or unreadable blocks.
     pub journals_kept: u64,
-    /// Partitions that could not be continued: fenced, their bytes kept.
+    /// Partitions quarantined because records may be missing. Their data is kept.
     pub partitions_damaged: Vec<PartitionKey>,
-    /// Whether a frame lay behind the end that was never acknowledged as flushed.
+    /// Whether a frame that was never acknowledged as flushed followed the end of the journal.
     pub torn: bool,
-    /// Times that frames of relaxed topics were gone which no flush had promised: the logs of those partitions
-    /// end before them.
+    /// Gaps where unflushed frames of relaxed topics were lost. The affected logs end before the gap.
     pub frames_unflushed: u64,
-    /// Parts of journal files and checkpoints that the disk cannot read, and that nothing was needed of. The
-    /// journal files are kept aside.
+    /// Unreadable parts of journal files and checkpoints that were not needed. Such journal files are set aside.
     pub passed_over: u64,
 }

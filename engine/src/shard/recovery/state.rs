@@ -1,4 +1,4 @@
-//! What a recovery has in memory: the journals that it replays, and the shards that it replays them into.
+//! The in-memory state of a recovery: the journals to replay and the shards that receive their entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,42 +16,41 @@ use crate::shard::cleaner::swap::recover_swaps;
 use crate::shard::settings::CoreState;
 use crate::shard::state::Shard;
 
-/// A recovery: of one core, or of all that ever ran.
+/// A recovery in progress, either of one core or of all current and former cores.
 pub(super) struct Recovery<D: Disk> {
     pub(super) disk: D,
     /// The shards of the cores that are recovered.
     pub(super) shards: BTreeMap<CoreId, Shard<D>>,
     pub(super) owner: FxHashMap<PartitionKey, CoreId>,
-    /// Cores whose journals are replayed, with what their checkpoint says.
+    /// The checkpoint of each core whose journal is replayed.
     pub(super) old: BTreeMap<CoreId, Checkpoint>,
-    /// Those of them whose newer checkpoint may be lost.
+    /// The cores whose newer checkpoint may be lost.
     pub(super) older: BTreeSet<CoreId>,
     /// The core whose checkpoint or journal each partition was found in.
     pub(super) old_owner: FxHashMap<PartitionKey, CoreId>,
-    /// Partitions that an earlier start moved, and was cut, with cores that they were on before.
+    /// Partitions that a previous owner still lists because a move was interrupted, each with that core.
     pub(super) leftovers: Vec<(PartitionKey, CoreId)>,
     pub(super) sequence_max: u64,
-    /// The last frame that counts, of the core whose journal ends first.
+    /// The last replayed sequence number of the core whose journal ends first.
     pub(super) sequence_reached: u64,
-    /// Frames that fit a journal file at most.
+    /// The maximum number of frames that fit in one journal file.
     pub(super) frames_max: u64,
-    /// A journal file that failed holds frames that do not count, or one was kept aside unread.
+    /// Whether a failed journal file contains abandoned frames, or a file was set aside unread.
     pub(super) has_void: bool,
     pub(super) incarnation_max: u64,
-    /// Journal and swap files with damage, or that cannot be read in places, which are kept aside.
+    /// Corrupt or partly unreadable journal and swap files, which will be set aside.
     pub(super) damaged: BTreeSet<FileName>,
-    /// Cores whose directories hold such files already.
+    /// Cores whose directories already contain files that were set aside.
     pub(super) keeps_damaged: BTreeSet<CoreId>,
-    /// Partitions whose log ended at an extent that was not completely written, or at one of a relaxed
-    /// topic's batches that was not flushed.
+    /// Partitions whose log ends early, at an incompletely written extent or a lost unflushed batch of a relaxed topic.
     pub(super) ended: FxHashSet<PartitionKey>,
-    /// Where those of them go on whose end lies below their log start.
+    /// The offset at which each `ended` partition resumes, if its recovered log ends below its log start offset.
     pub(super) starts: FxHashMap<PartitionKey, Offset>,
-    /// Files that tell what compaction was at; it is done, and the new checkpoints say so.
+    /// The `swap` files of compactions that recovery has resolved. They are deleted after the new checkpoints.
     pub(super) swaps: Vec<FileName>,
-    /// Partitions whose state came from a journal: a cut may have left files behind their ends.
+    /// Partitions whose state came from a journal. A truncation may have left segment files beyond their log end.
     pub(super) restated: Vec<PartitionKey>,
-    /// A journal has the state of a partition that was to come to its core, and did not.
+    /// Whether a journal has the state of a partition whose move to that core never completed.
     pub(super) has_strays: bool,
     /// Why any partition may lack records, for each core whose recovery continued after such an error.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
@@ -59,7 +58,7 @@ pub(super) struct Recovery<D: Disk> {
 }
 
 impl<D: Disk> Recovery<D> {
-    /// What a core's journal says of whole partitions replaces what is known of them, where it is newer.
+    /// Replaces partition states with the state entries from a core's journal, where those are newer.
     pub(super) fn restate(&mut self, core: CoreId, states: Vec<PartitionState>) {
         for state in states {
             let key = state.key;
@@ -81,8 +80,8 @@ impl<D: Disk> Recovery<D> {
         }
     }
 
-    /// Goes on from the checkpoints of the cores `old`, and gives each partition to the one of the cores `new` that it
-    /// is hosted on.
+    /// Builds shards for the `new` cores from the checkpoints of the `old` cores, placing each partition on the core
+    /// that now hosts it.
     pub(super) async fn assemble(
         disk: &D,
         hosted: impl Iterator<Item = HostedPartition>,
@@ -107,16 +106,16 @@ impl<D: Disk> Recovery<D> {
         for (core, checkpoint) in &mut old {
             for state in checkpoint.partitions.drain(..) {
                 let key = state.key;
-                let newer = states.get(&key).is_none_or(|(_, held)| held.generation < state.generation);
+                let newer = states.get(&key).is_none_or(|(_, known)| known.generation < state.generation);
                 let older =
-                    if newer { states.insert(key, (*core, state)).map(|held| held.0) } else { Some(*core) };
+                    if newer { states.insert(key, (*core, state)).map(|known| known.0) } else { Some(*core) };
                 leftovers.extend(older.map(|core| (key, core)));
             }
         }
         let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy).await?;
-        let numbers = |f: fn(&Checkpoint) -> u64| old.values().map(f).max().unwrap_or(0);
-        let sequence_max = numbers(|c| c.next_sequence.max(1) - 1);
-        let incarnation_max = numbers(|c| c.incarnation);
+        let max_of = |f: fn(&Checkpoint) -> u64| old.values().map(f).max().unwrap_or(0);
+        let sequence_max = max_of(|c| c.next_sequence.max(1) - 1);
+        let incarnation_max = max_of(|c| c.incarnation);
 
         let mut owner = FxHashMap::default();
         let mut old_owner = FxHashMap::default();
@@ -134,7 +133,7 @@ impl<D: Disk> Recovery<D> {
                 }
                 None => PartitionState::new(partition.key, partition.leader_epoch),
             };
-            let on_core = by_core.get_mut(&partition.core).expect("hosted on a core that is recovered");
+            let on_core = by_core.get_mut(&partition.core).expect("the partition's core is being recovered");
             on_core.push((partition, state));
         }
         let shards = by_core.into_iter().map(|(core, partitions)| {
