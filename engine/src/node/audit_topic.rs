@@ -1,7 +1,7 @@
-//! Brings the audit log to the first partition of `ringlog.audit.topic`, whichever broker leads it.
+//! Writes audit events to partition 0 of `ringlog.audit.topic`, forwarding them to its leader if necessary.
 //!
-//! No request waits for that. Events wait while the partition has no leader, as far as there is room; those on their way are lost with
-//! the broker or the connection that has them. The log lines are the complete account.
+//! Delivery is best effort and never delays a request. While the partition has no leader, events wait in a bounded
+//! queue. Events in flight are lost if the broker or the connection fails, so only the broker's log output is complete.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::io::Runtime;
 use crate::record::{BatchBuilder, Codec};
 use crate::security::AuditEvent;
 
-/// How often events leave.
+/// How often queued events are sent.
 const SENT_EVERY: Duration = Duration::from_millis(200);
 
 impl<R: Runtime> Core<R> {
-    /// Sends what this core's audit log says. It ends only with its job.
+    /// Sends this core's audit events to the audit topic until the task is stopped.
     pub(super) async fn feed_audit_topic(self: Rc<Self>, topic: String) {
         loop {
             self.runtime.beat(SENT_EVERY).await;
@@ -29,7 +29,7 @@ impl<R: Runtime> Core<R> {
                     tracing::warn!(
                         suppressed,
                         topic,
-                        "events wait: ringlog.audit.topic cannot be created or written now"
+                        "failed to create or write ringlog.audit.topic; queueing audit events and retrying"
                     );
                 }
                 self.runtime.sleep(SENT_EVERY).await;
@@ -46,12 +46,12 @@ impl<R: Runtime> Core<R> {
         if leader == self.node.id {
             return self.append_audit(events).await;
         }
-        let word = Word::Audit(events.to_vec()).encode();
-        self.call(CoreId(0), move |core| async move { core.peers.send(leader, word).is_ok() }).await
+        let message = Word::Audit(events.to_vec()).encode();
+        self.call(CoreId(0), move |core| async move { core.peers.send(leader, message).is_ok() }).await
     }
 
-    /// Takes the events of another broker. That one may know sooner that this one leads, or later that it does no more:
-    /// then they go the way of this core's own.
+    /// Appends audit events forwarded by another broker. The two brokers may disagree about the leader, so events that
+    /// cannot be appended here join this core's own queue.
     pub(super) async fn take_audit(self: Rc<Self>, events: Vec<AuditEvent>) {
         if !events.is_empty() && !self.append_audit(&events).await {
             events.into_iter().for_each(|event| self.audit.keep(event));

@@ -12,23 +12,23 @@ use crate::metadata::{ConfigResource, Image, Partition, Topic};
 use crate::partition::HostedPartition;
 use crate::security::Authorizer;
 
-/// A topic and what its settings come to.
+/// A topic and its effective settings.
 #[derive(Debug)]
 pub struct TopicEntry {
-    /// Its place in the metadata.
+    /// The topic's metadata.
     pub topic: Arc<Topic>,
-    /// Its settings: overrides over the broker's over Kafka's. Topics without overrides share them, for each core has an entry
-    /// for every topic of the cluster.
+    /// The effective settings: topic overrides, then broker settings, then Kafka's defaults. Topics without overrides
+    /// share one allocation, because every core has an entry for every topic in the cluster.
     pub settings: Rc<TopicSettings>,
-    /// The broker's own: clients read it, but do not write it.
+    /// Whether this is an internal topic, which clients may read but not write.
     pub internal: bool,
-    /// Overrides that are not valid any more, and not in force.
+    /// The number of stored overrides that are no longer valid and are ignored.
     pub ignored: usize,
 }
 
 impl TopicEntry {
-    /// Whether so many replicas of a partition are in sync that what all of them have is safe. A topic with fewer replicas than it
-    /// asks for takes what all of them have (Kafka's effective minimum).
+    /// Whether the partition's ISR satisfies `min.insync.replicas`. As in Kafka, the minimum is capped at the
+    /// replication factor.
     #[must_use]
     pub fn has_enough_in_sync(&self, partition: &Partition) -> bool {
         partition.isr.len()
@@ -36,12 +36,12 @@ impl TopicEntry {
     }
 }
 
-/// One image of the cluster, indexed. Immutable; a newer one takes over what did not change.
+/// An immutable index over one metadata image. Successive catalogs share their unchanged entries.
 #[derive(Debug)]
 pub struct Catalog {
     image: Image,
     broker: BrokerSettings,
-    /// Settings of brokers altered at run time that are not valid any more, and not in force.
+    /// Errors for the dynamic broker settings that are no longer valid and are ignored.
     ignored: Vec<ConfigError>,
     authorizer: Option<Rc<Authorizer>>,
     /// The settings of a topic without overrides.
@@ -57,21 +57,21 @@ impl Catalog {
         Catalog::build(image, node, None)
     }
 
-    /// Indexes a newer image.
+    /// Indexes a newer image, reusing this catalog's entries for unchanged topics.
     #[must_use]
     pub fn follow(&self, image: Image, node: &Node) -> Catalog {
         Catalog::build(image, node, Some(self))
     }
 
     fn build(image: Image, node: &Node, old: Option<&Catalog>) -> Catalog {
-        const NOTHING: &BTreeMap<String, String> = &BTreeMap::new();
-        let all = image.configs(ConfigResource::AllBrokers).unwrap_or(NOTHING);
-        let this = image.configs(ConfigResource::Broker(node.id)).unwrap_or(NOTHING);
-        // Each was checked when it was set; only a newer build with other rules ignores any.
+        const EMPTY: &BTreeMap<String, String> = &BTreeMap::new();
+        let all = image.configs(ConfigResource::AllBrokers).unwrap_or(EMPTY);
+        let this = image.configs(ConfigResource::Broker(node.id)).unwrap_or(EMPTY);
+        // Settings are validated when they are set, so only a release with different rules can reject one here.
         let (broker, ignored) = node.settings.with_stored(all, this);
         if old.is_none_or(|old| old.ignored != ignored) {
             for error in &ignored {
-                tracing::error!(%error, "a setting altered at run time is not valid any more: ignored");
+                tracing::error!(%error, "ignoring a dynamic broker setting that is no longer valid; change or delete it");
             }
         }
         let authorizer = match old.filter(|old| Arc::ptr_eq(old.image.acls(), image.acls())) {
@@ -85,49 +85,50 @@ impl Catalog {
         };
         let old = old.filter(|o| o.broker == broker);
         let (mut by_name, mut by_id) = old.map(|o| (o.by_name.clone(), o.by_id.clone())).unwrap_or_default();
-        // Before those that came: one of them may have the name of one that went.
+        // Remove deleted topics first, because a new topic may reuse the name of a deleted one.
         let changed = old.into_iter().flat_map(|old| old.image.topics_unlike(Some(&image)));
-        for gone in changed.filter(|topic| image.topic_by_id(topic.id).is_none()) {
-            by_name.remove(gone.name.as_str());
-            by_id.remove(&gone.id);
+        for deleted in changed.filter(|topic| image.topic_by_id(topic.id).is_none()) {
+            by_name.remove(deleted.name.as_str());
+            by_id.remove(&deleted.id);
         }
-        let usual = old.map_or_else(|| Rc::new(topic::stored(NOTHING, &broker).0), |old| old.usual.clone());
+        let default_settings =
+            old.map_or_else(|| Rc::new(topic::stored(EMPTY, &broker).0), |old| old.usual.clone());
         for topic in image.topics_unlike(old.map(|old| &old.image)) {
             if by_id.get(&topic.id).is_none_or(|known| !Arc::ptr_eq(&known.topic, topic)) {
-                let entry = Rc::new(resolve(topic, &broker, &usual));
+                let entry = Rc::new(resolve(topic, &broker, &default_settings));
                 by_name.insert(Rc::from(topic.name.as_str()), entry.clone());
                 by_id.insert(topic.id, entry);
             }
         }
-        Catalog { image, broker, ignored, authorizer, usual, by_name, by_id }
+        Catalog { image, broker, ignored, authorizer, usual: default_settings, by_name, by_id }
     }
 
-    /// Settings of topics and brokers that are stored, but not valid any more and so not in force.
+    /// The number of stored topic and broker settings that are no longer valid and are ignored.
     #[must_use]
     pub fn ignored(&self) -> usize {
         self.ignored.len() + self.topics().map(|e| e.ignored).sum::<usize>()
     }
 
-    /// Who may do what; `None` where everybody may do everything.
+    /// The ACL authorizer, or `None` if authorization is disabled.
     #[must_use]
     pub fn authorizer(&self) -> Option<&Rc<Authorizer>> {
         self.authorizer.as_ref()
     }
 
-    /// The image.
+    /// The metadata image that this catalog indexes.
     #[must_use]
     pub fn image(&self) -> &Image {
         &self.image
     }
 
-    /// The broker's settings, those altered at run time included.
+    /// This broker's settings, including dynamic overrides.
     #[must_use]
     pub fn broker(&self) -> &BrokerSettings {
         &self.broker
     }
 
-    /// Which partition of an internal topic keeps what has this id, by the hash that Kafka's tools know, and who leads that. `None`
-    /// before there is such a topic.
+    /// The index and state of the internal topic partition that stores a group or transactional id. It uses Kafka's
+    /// hash, which Kafka's tools rely on. Returns `None` if the topic does not exist yet.
     pub(crate) fn keeper(&self, topic: &str, id: &str) -> Option<(i32, &Partition)> {
         let partitions = &self.topic(topic)?.topic.partitions;
         let partition = partition_of(id, partitions.len() as i32);
@@ -146,12 +147,13 @@ impl Catalog {
         self.by_id.get(&id)
     }
 
-    /// All topics, in no order.
+    /// All topics, in no particular order.
     pub fn topics(&self) -> impl Iterator<Item = &Rc<TopicEntry>> {
         self.by_id.values()
     }
 
-    /// Every topic that is not in `other` as it is here, and a few more, in no order; all of them without `other`.
+    /// The topics that are new or changed compared with `other`, in no particular order. The result may include some
+    /// unchanged topics, and includes all topics if `other` is `None`.
     pub fn topics_unlike<'a>(
         &'a self,
         other: Option<&'a Catalog>,
@@ -159,7 +161,7 @@ impl Catalog {
         self.by_id.unshared(other.map(|other| &other.by_id))
     }
 
-    /// Every partition that this node holds: what recovery is told.
+    /// Every partition with a replica on this broker. Journal recovery takes this list as input.
     pub fn hosted(&self, node: &Node) -> impl Iterator<Item = HostedPartition> {
         self.topics().flat_map(move |e| {
             let held = e.topic.keyed().filter(|(_, partition)| node.holds(partition));
@@ -168,22 +170,22 @@ impl Catalog {
     }
 }
 
-fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, usual: &Rc<TopicSettings>) -> TopicEntry {
+fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<TopicSettings>) -> TopicEntry {
     let (settings, ignored) = match topic.configs.is_empty() {
-        true => (usual.clone(), Vec::new()),
+        true => (default_settings.clone(), Vec::new()),
         false => {
             let (settings, ignored) = topic::stored(&topic.configs, broker);
             (Rc::new(settings), ignored)
         }
     };
     for error in &ignored {
-        tracing::error!(topic = topic.name, %error, "a setting is not valid any more: ignored, the others hold");
+        tracing::error!(topic = topic.name, %error, "ignoring a topic setting that is no longer valid; change or delete it");
     }
     let internal = INTERNAL_TOPICS.contains(&&*topic.name);
     TopicEntry { topic: topic.clone(), settings, internal, ignored: ignored.len() }
 }
 
-/// A partition as the shard wants to know it.
+/// Describes a partition in the form that the shard needs to host it.
 pub(crate) fn hosted(node: &Node, entry: &TopicEntry, key: PartitionKey) -> HostedPartition {
     let partition = &entry.topic.partitions[key.index as usize];
     HostedPartition {
@@ -194,11 +196,12 @@ pub(crate) fn hosted(node: &Node, entry: &TopicEntry, key: PartitionKey) -> Host
     }
 }
 
-/// The topic in which groups live.
+/// The internal topic that stores group metadata and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// The topic in which transactions live.
+/// The internal topic that stores transaction state.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// Those whose partitions say where something is coordinated: their number never changes, and clients write to neither.
+/// The topics whose partitions determine coordinators. Their partition count never changes, and clients cannot produce
+/// to them.
 pub(crate) const INTERNAL_TOPICS: [&str; 2] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];

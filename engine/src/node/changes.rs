@@ -1,8 +1,8 @@
-//! Changes of the cluster.
+//! Makes changes to the cluster metadata.
 //!
-//! On core 0, one at a time: decide on the newest image, propose the records to the metadata quorum, and
-//! once they are committed tell every core, which hosts what is new to it. Only then is the request
-//! answered, so a client that was told that its topic exists can use it on any connection.
+//! Changes run on core 0, one at a time. Each is decided on the latest image and proposed to the metadata quorum. Once
+//! it is committed, every core applies it and creates its new partitions. Only then does the request complete, so a
+//! client can use a topic that it has created on any connection to this broker.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,36 +18,37 @@ use crate::node::cluster::changed::{self, Cause};
 use crate::node::cluster::propose::NotMade;
 use crate::peer::Protocols;
 
-/// How long a change waits between two attempts, for the quorum to find a leader.
+/// The pause between attempts while the quorum elects a leader.
 const AGAIN_AFTER: Duration = Duration::from_millis(5);
 
-/// For so long a change is tried, the turns of others before it included. A quorum finds another leader within a second or two.
+/// How long a change is retried, including its wait for earlier changes. A controller election takes one or two
+/// seconds.
 const TRIED_FOR: Duration = Duration::from_secs(10);
 
-/// A live broker dials each other one at least once in this time.
+/// A live broker tries to connect to every other broker at least once within this time.
 const DIALLED_WITHIN: Duration = Duration::from_millis(1500);
 
-/// What whoever asks for a change relies on.
+/// The guarantee that a successful metadata change gives its caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sure {
-    /// What is changed is committed. Where nothing is to be changed, that may have been decided on old metadata.
+    /// Any records are committed. A decision to change nothing may be based on stale metadata.
     OfChanges,
-    /// The metadata that this broker knows has what was decided, whether that needed a change or not.
+    /// This broker's metadata reflects the decision, whether or not it produced records.
     Always,
 }
 
-/// Brings decided records into the form in which they are written.
+/// Converts decided records to the form in which they are written to the metadata log.
 pub(super) fn normalize(catalog: &Catalog, records: &mut [MetadataRecord]) {
     let min_isr = |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
     prune_elr(catalog.image(), records, min_isr);
 }
 
 impl<R: Runtime> Core<R> {
-    /// Makes a change from any core: `decide` runs on core 0, on the newest image, and gives the
-    /// records and what to answer. It runs again where others were first to change the cluster.
+    /// Changes the cluster metadata from any core. `decide` runs on core 0 with the latest catalog, and returns the
+    /// records to commit and the caller's result. It runs again if another change is committed first.
     ///
     /// # Errors
-    /// The log did not take the records; what `decide` said is void.
+    /// Fails if the records were not confirmed as committed. The result of `decide` is then discarded.
     pub async fn change<T, F>(self: &Rc<Self>, decide: F) -> Result<T, ControlError>
     where
         T: Send + 'static,
@@ -56,11 +57,11 @@ impl<R: Runtime> Core<R> {
         self.call(CoreId(0), move |core| async move { core.change_here(Cause::Asked, decide).await }).await
     }
 
-    /// As [`Core::change`], for who acts on what is so now: where nothing is to be changed, the quorum has said so, and where something
-    /// was, this core knows it.
+    /// Like [`Core::change_metadata`], for callers that act on the resulting state. On success, either the active
+    /// controller has confirmed that no change is needed, or this core has applied the change.
     ///
     /// # Errors
-    /// As there, and [`ControlError::InDoubt`] where it may be otherwise.
+    /// The errors of [`Core::change_metadata`], and [`ControlError::InDoubt`] if that confirmation is missing.
     pub(super) async fn change_surely<T, F>(
         self: &Rc<Self>,
         cause: Cause,
@@ -84,28 +85,28 @@ impl<R: Runtime> Core<R> {
 
     async fn change_as<T>(
         self: &Rc<Self>,
-        sure: Sure,
+        guarantee: Sure,
         cause: Cause,
         decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
     ) -> Result<T, ControlError> {
-        let give_up = self.patience(TRIED_FOR);
-        let _turn = self.control().turns.enter().await;
-        let dialled = self.monotonic().after(DIALLED_WITHIN);
+        let deadline = self.patience(TRIED_FOR);
+        let _guard = self.control().turns.enter().await;
+        let connect_deadline = self.monotonic().after(DIALLED_WITHIN);
         loop {
             let catalog = self.catalog();
             let (mut records, value) = decide(&catalog);
             normalize(&catalog, &mut records);
-            let level_of = |node| {
+            let version_of = |node| {
                 if node == self.node.id { Some(Protocols::OURS.last) } else { self.peers.protocol_of(node) }
             };
-            match raise_level(catalog.image(), &records, level_of) {
+            match raise_level(catalog.image(), &records, version_of) {
                 Ok(None) => {}
                 Ok(Some(raised)) => records.insert(0, raised),
-                // One that has just started has not dialled this one yet.
+                // A broker that has just started may not have connected yet, so its version is unknown.
                 Err(node)
-                    if level_of(node).is_none()
+                    if version_of(node).is_none()
                         && catalog.image().is_live(node)
-                        && self.monotonic() < dialled =>
+                        && self.monotonic() < connect_deadline =>
                 {
                     self.runtime.sleep(AGAIN_AFTER).await;
                     continue;
@@ -113,33 +114,33 @@ impl<R: Runtime> Core<R> {
                 Err(node) => return Err(ControlError::Older(node)),
             }
             let is_change = !records.is_empty();
-            if !is_change && sure == Sure::OfChanges {
-                // Others may have changed what this was decided on, and nobody but the quorum's leader knows.
+            if !is_change && guarantee == Sure::OfChanges {
+                // Only the active controller knows whether the decision was based on the latest metadata.
                 match self.propose(catalog.image().position(), records).await {
-                    Err(NotMade::Stale(newest)) if self.until_known(newest, give_up).await => continue,
+                    Err(NotMade::Stale(newest)) if self.until_known(newest, deadline).await => continue,
                     _ => return Ok(value),
                 }
             }
             if is_change && self.node.read_only {
                 return Err(ControlError::ReadOnly);
             }
-            let made = self.propose(catalog.image().position(), records.clone()).await;
-            // An open file takes writes also when it has no name any more.
+            let result = self.propose(catalog.image().position(), records.clone()).await;
+            // Writes to an open file still succeed after the data directory is deleted.
             if let Some(lost) = self.node.standing.lost().filter(|_| is_change) {
                 return Err(ControlError::Lost(lost.to_owned()));
             }
-            let may_go_on = self.monotonic() < give_up;
-            match made {
+            let can_retry = self.monotonic() < deadline;
+            match result {
                 Ok(()) => {
                     changed::tell(catalog.image(), &records, cause);
                     return Ok(value);
                 }
-                Err(NotMade::Unheard) if sure == Sure::OfChanges => return Ok(value),
+                Err(NotMade::Unheard) if guarantee == Sure::OfChanges => return Ok(value),
                 Err(NotMade::Unheard) => return Err(ControlError::InDoubt),
-                Err(NotMade::Stale(newest)) if may_go_on => {
-                    self.until_known(newest, give_up).await;
+                Err(NotMade::Stale(newest)) if can_retry => {
+                    self.until_known(newest, deadline).await;
                 }
-                Err(NotMade::NoLeader) if may_go_on => self.runtime.sleep(AGAIN_AFTER).await,
+                Err(NotMade::NoLeader) if can_retry => self.runtime.sleep(AGAIN_AFTER).await,
                 Err(NotMade::Stale(_)) => return Err(ControlError::Overtaken),
                 Err(NotMade::NoLeader) => return Err(ControlError::NoLeader),
                 Err(NotMade::Failed(error)) => return Err(error),
@@ -147,10 +148,11 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Adds those of these users that the cluster does not have yet: the first administrator cannot log in to make himself.
+    /// Creates those of the bootstrap users that do not exist yet. The first administrator cannot be created through
+    /// the Kafka API, which requires authentication.
     ///
     /// # Errors
-    /// As [`Core::change`], and [`ControlError::InDoubt`] where it is not known whether they are there.
+    /// The errors of [`Core::change_metadata`], and [`ControlError::InDoubt`] if the outcome is unknown.
     pub async fn add_first_users(self: &Rc<Self>, users: Credentials) -> Result<(), ControlError> {
         let decide = move |catalog: &Catalog| {
             let new =
@@ -160,15 +162,15 @@ impl<R: Runtime> Core<R> {
         self.change_surely(Cause::Asked, decide).await
     }
 
-    /// The brokers that vote on the metadata, as far as this one knows. On core 0.
+    /// The voters of the metadata quorum, as known to this broker. Call it on core 0.
     pub(crate) fn voting(&self) -> Vec<NodeId> {
         self.control().voting()
     }
 
-    /// A producer id that nobody was given.
+    /// Allocates a producer id that is unique in the cluster.
     ///
     /// # Errors
-    /// No further ids could be allocated.
+    /// Fails if a new block of ids is needed and cannot be reserved in the metadata.
     pub async fn producer_id(self: &Rc<Self>) -> Result<i64, ControlError> {
         self.call(CoreId(0), |core| async move {
             loop {
@@ -188,7 +190,7 @@ impl<R: Runtime> Core<R> {
                     })
                     .await?;
                 let ProducerIds { first, next } = block.expect("2^63 producer ids are never used up");
-                // Another request may have done the same meanwhile: ids between are lost, never reused.
+                // A concurrent request may also have reserved a block. Its remaining ids are skipped, never reused.
                 ids.set((first.0, next.0));
             }
         })

@@ -1,4 +1,4 @@
-//! What all cores share to know clients: the keys that sign tokens, the meters of limits, and a secret.
+//! Client security state shared by all cores: token signing keys, quota meters and a secret.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -9,34 +9,34 @@ use uuid::Uuid;
 
 use crate::security::Meters;
 
-/// The same for every core of a process.
+/// The authentication and quota state that all cores of a broker share.
 #[derive(Debug, Default)]
 pub struct Clients {
-    /// What users that do not exist are asked for depends on it, so that one login does not tell them from those who do.
+    /// Seeds the challenge sent to an unknown user, so that a login attempt does not reveal whether the user exists.
     pub secret: Uuid,
-    /// Who took how much.
+    /// Tracks client usage against quotas.
     pub meters: Meters,
     keys: Mutex<BTreeMap<usize, Arc<KeySet>>>,
-    /// Counts tokens that no known key signed: their issuer may have a new one.
+    /// Counts tokens signed by an unknown key, which suggests that the issuer has rotated its keys.
     pub keys_missed: AtomicU64,
 }
 
 impl Clients {
-    /// Knows nobody yet. Nobody can guess `secret`.
+    /// Creates the state with no keys or usage. `secret` must be unpredictable.
     #[must_use]
     pub fn new(secret: Uuid) -> Clients {
         Clients { secret, ..Clients::default() }
     }
 
-    /// From now on these keys sign tokens for a listener.
+    /// Replaces the keys that verify tokens on a listener.
     ///
     /// # Panics
-    /// Never: no holder of the lock panics.
+    /// Panics if the lock is poisoned, which cannot happen because no code panics while holding it.
     pub fn trust(&self, listener: usize, keys: KeySet) {
-        self.keys.lock().expect("no holder panics").insert(listener, Arc::new(keys));
+        self.keys.lock().expect("the key lock is never poisoned").insert(listener, Arc::new(keys));
     }
 
     pub(super) fn keys(&self, listener: usize) -> Arc<KeySet> {
-        self.keys.lock().expect("no holder panics").get(&listener).cloned().unwrap_or_default()
+        self.keys.lock().expect("the key lock is never poisoned").get(&listener).cloned().unwrap_or_default()
     }
 }

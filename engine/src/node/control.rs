@@ -1,4 +1,4 @@
-//! This node's part in the metadata quorum: the voter or observer, whose turn it is to change the cluster, and what became of changes.
+//! This broker's metadata quorum state: its voter or observer, the locks that serialize changes, and pending requests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,141 +17,143 @@ use crate::node::cluster::word::{Described, Verdict, Word};
 use crate::node::turns::alone::Alone;
 use crate::quorum::{Committed, ElectionGate, Member, Outcome, QuorumStatus, Voter};
 
-/// Why a change was not made.
+/// The reason that a metadata change failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ControlError {
-    /// The metadata log did not take it.
-    #[error("the change was not made: {0}")]
+    /// The append to the metadata log failed.
+    #[error("metadata change failed: {0}")]
     Log(#[from] AppendError),
-    /// The broker was started to be read only.
-    #[error("the change was not made: this broker runs with server.read_only=true")]
+    /// The broker runs in read-only mode.
+    #[error("metadata change failed: this broker runs with server.read_only=true")]
     ReadOnly,
-    /// The data directory is not there any more, which the log has said.
-    #[error("the change was not made: {0}")]
+    /// The data directory is lost. The reason has already been logged.
+    #[error("metadata change failed: {0}")]
     Lost(String),
-    /// Most voters are out of reach.
+    /// There is no active controller, usually because a majority of the voters is unreachable.
     #[error(
-        "the change was not made: the metadata quorum has no leader now, which takes more than half of its brokers; if \
-         they are lost for good, see `ringlog cluster recover`"
+        "metadata change failed: the metadata quorum has no leader; start a majority of the voters, or see `ringlog \
+         cluster recover` if they are permanently lost"
     )]
     NoLeader,
-    /// Others were first each time, for as long as it was tried.
-    #[error("the change was not made: other changes of the cluster came first each time; try again")]
+    /// Every attempt conflicted with a concurrent change.
+    #[error("metadata change failed: every attempt conflicted with a concurrent change; try again")]
     Overtaken,
-    /// The quorum's leader was lost on the way.
-    #[error("the change may have been made or not: the metadata quorum changed its leader meanwhile")]
+    /// The active controller was lost while the change was in flight, so its outcome is unknown.
+    #[error(
+        "the outcome of the metadata change is unknown: the active controller changed or did not respond"
+    )]
     InDoubt,
     /// The request's timeout expired first.
     #[error(
         "the metadata quorum did not commit the change in time, but may still do so: check that most voters are running"
     )]
     TimedOut,
-    /// The broker that leads the quorum could not write it; its log says why.
-    #[error("the change was not made: broker {} could not write it", .0.0)]
+    /// The active controller failed to write the change, and has logged the cause.
+    #[error("metadata change failed: the active controller, broker {}, could not write it; check its log", .0.0)]
     Refused(NodeId),
-    /// It is the first of its kind, and this broker may not be able to read it.
-    #[error("the change was not made: it is the first of its kind, and broker {} is away or too old to read it", .0.0)]
+    /// The change needs a newer metadata version, which the given broker may not support.
+    #[error("metadata change failed: it needs a newer metadata version, and broker {} is offline or too old to read it; start or upgrade that broker", .0.0)]
     Older(NodeId),
 }
 
-/// What somebody tells an observer.
+/// The response to a fetch of committed metadata.
 #[derive(Clone, PartialEq, Debug)]
 pub(in crate::node) struct News {
-    /// Who leads the quorum, as far as that one knows.
+    /// The active controller, as known to the responding broker.
     pub(in crate::node) leader: Option<NodeId>,
-    /// All that vote, as far as that one knows.
+    /// The voters, as known to the responding broker.
     pub(in crate::node) voters: Vec<NodeId>,
     pub(in crate::node) committed: Committed,
 }
 
-/// An observer, as those know it that it asks.
+/// The last metadata fetch that this broker received from an observer.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct Asked {
-    /// It has everything up to this index.
+    /// The observer has all entries up to this index.
     pub(in crate::node) end: u64,
     pub(in crate::node) at: Instant,
 }
 
-/// What a broker says of itself to the quorum's leader.
+/// A broker's latest report to the active controller on whether it can become a voter.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct Stands {
-    /// In which life.
+    /// The incarnation that sent the report.
     pub(in crate::node) incarnation: Uuid,
-    /// Whether it may be given a vote.
+    /// Whether the broker's settings allow it to become a voter.
     pub(in crate::node) may_vote: bool,
-    /// It has everything up to this index.
+    /// The broker has all entries up to this index.
     pub(in crate::node) end: u64,
     pub(in crate::node) at: Instant,
 }
 
-/// What another broker answers to one question.
+/// A slot for the response to one request to another broker.
 #[derive(Default)]
 pub(in crate::node) struct Answered {
     pub(in crate::node) word: RefCell<Option<Word>>,
     pub(in crate::node) came: Signal,
 }
 
-/// The voter or observer, and who waits for it.
+/// This broker's quorum voter or observer, and the operations that wait for it. It lives on core 0.
 pub struct Control<R: Runtime> {
     member: RefCell<Option<Member<R::Disk>>>,
-    /// All voters; none while this broker is an observer.
+    /// The voter set. It is empty while this broker is an observer.
     voters: RefCell<Vec<ReplicaKey>>,
-    /// Who spoke as which voter: it may have a vote of which this one has not heard yet.
+    /// The voter id that each broker used in Raft messages. It covers voters that the local log does not list yet.
     heard: RefCell<BTreeMap<NodeId, VoterId>>,
     free: Signal,
-    /// Of a voter, as of the last change.
+    /// The voter's status after its last step, or `None` on an observer.
     status: RefCell<Option<QuorumStatus>>,
-    /// Of an observer: who leads the quorum, and who votes, as it was told last.
+    /// On an observer: the active controller, according to the last fetch response.
     pub(super) led_by: Cell<Option<NodeId>>,
     pub(super) told_voters: RefCell<Vec<NodeId>>,
-    /// Of an observer: its last question, and the answer.
+    /// The id of the last metadata fetch, and its response once received.
     pub(super) told: RefCell<(u64, Option<News>)>,
-    /// Who follows the quorum without a vote, and asked here.
+    /// The observers that fetch from this broker.
     pub(super) observers: RefCell<BTreeMap<NodeId, Asked>>,
-    /// For those of them that lack more than the entries that are kept.
+    /// The snapshot for observers that lag beyond the retained entries.
     pub(super) snapshot: SharedSnapshot,
-    /// Whether each broker would vote, as it says to the quorum's leader.
+    /// The voter candidacy that each broker last reported to this broker as the active controller.
     pub(super) standing: RefCell<BTreeMap<NodeId, Stands>>,
     pub(super) producer_ids: Cell<(i64, i64)>,
-    /// Changes of this broker are decided one after the other.
+    /// Serializes the metadata changes that this broker decides.
     pub(super) turns: Alone,
-    /// Client requests queue here before `turns`, and leave the queue when they time out.
+    /// Client requests queue here before `change_lock`, and leave the queue when they time out.
     pub(super) request_turns: Alone,
-    /// The index up to which every core of this broker knows the metadata.
+    /// The metadata index that every core of this broker has applied.
     pub(super) known: Cell<u64>,
-    /// More is known, or something became of a change.
+    /// Notified when the quorum state changes, metadata is applied or a response arrives.
     pub(super) news: Signal,
-    /// Changes that this voter proposed and somebody waits for.
+    /// This voter's pending proposals, by log position.
     pub(super) planned: RefCell<BTreeMap<Position, Option<Outcome>>>,
-    /// Changes that the quorum's leader was asked for.
+    /// Proposals forwarded to the active controller, by request id.
     pub(super) asked: RefCell<BTreeMap<u64, Option<Verdict>>>,
-    /// What the quorum's leader was asked to describe.
+    /// Pending `DescribeQuorum` requests to the active controller, by request id.
     pub(super) described: RefCell<BTreeMap<u64, Option<Described>>>,
-    /// Other brokers were asked how far their replicas go.
+    /// Pending queries for the log ends of other brokers' replicas, by request id.
     pub(super) log_reports: RefCell<BTreeMap<u64, Option<LogReports>>>,
-    /// Other brokers were asked about transactions.
+    /// Pending transaction requests to other brokers, by request id.
     pub(super) asked_about_transactions: RefCell<BTreeMap<u64, Rc<Answered>>>,
-    /// The number of the last question to another broker; see `start_peers` for the first.
+    /// The id of the last request to another broker. `start_peers` sets the initial value.
     pub(super) questions: Cell<u64>,
     /// Restricts elections until this broker has registered.
     pub(super) election_gate: RefCell<ElectionGate>,
     pub(super) rollback: RollbackEvidence,
-    /// What other voters said.
+    /// Raft messages that the voter has not processed yet.
     pub(super) hearing: Hearing,
-    /// When a broker last said that it can write nothing, and in which life.
+    /// When each broker last reported a failed disk, and the incarnation that did.
     pub(super) ailing: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
     /// When each broker last reported a full disk.
     pub(super) full_disks: RefCell<BTreeMap<NodeId, Instant>>,
-    /// A broker that was too late with a change, and goes before the next one of this broker.
+    /// A broker whose proposal was stale. It may retry before this broker makes its next change.
     pub(super) owed: Cell<Option<NodeId>>,
-    /// Since when more is committed than this broker can act on, for it cannot write that down.
+    /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
     pub(super) behind: Cell<Option<Instant>>,
-    /// This broker stops, and wants to be fenced.
+    /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) leaves: Cell<bool>,
 }
 
 impl<R: Runtime> Control<R> {
-    /// Takes over an open voter or observer.
+    /// Creates the state around an opened voter or observer.
     #[must_use]
     pub fn new(member: Member<R::Disk>) -> Control<R> {
         let control = Control {
@@ -195,17 +197,17 @@ impl<R: Runtime> Control<R> {
         self.status.borrow().is_some()
     }
 
-    /// The metadata quorum as this voter sees it, and all voters, without waiting for a change that is on its way; `None` and none
-    /// of an observer.
+    /// The voter's last status and the voter set, without waiting for a step in progress. An observer returns `None`
+    /// and an empty set.
     pub(super) fn quorum(&self) -> (Option<QuorumStatus>, Vec<ReplicaKey>) {
         (self.status.borrow().clone(), self.voters.borrow().clone())
     }
 
-    /// The brokers that vote, as far as this one knows.
+    /// The broker ids of the voters, as known to this broker.
     pub(super) fn voting(&self) -> Vec<NodeId> {
         match self.votes() {
             true => {
-                // One whose disk was exchanged is there twice for a moment.
+                // After a disk replacement, a broker is briefly listed with both directory ids.
                 let nodes: BTreeSet<NodeId> = self.voters.borrow().iter().map(|key| key.node).collect();
                 nodes.into_iter().collect()
             }
@@ -213,7 +215,7 @@ impl<R: Runtime> Control<R> {
         }
     }
 
-    /// The broker that leads the quorum, as far as this one knows.
+    /// The active controller, as known to this broker.
     pub(super) fn leader(&self) -> Option<NodeId> {
         match &*self.status.borrow() {
             Some(status) => status.leader.and_then(|leader| self.node_of(leader)),
@@ -221,23 +223,23 @@ impl<R: Runtime> Control<R> {
         }
     }
 
-    /// The broker of a voter.
+    /// Maps a voter id to its broker id.
     pub(super) fn node_of(&self, voter: VoterId) -> Option<NodeId> {
         let known = self.voters.borrow().iter().find(|key| key.voter() == voter).map(|key| key.node);
         known.or_else(|| self.heard.borrow().iter().find(|(_, id)| **id == voter).map(|(node, _)| *node))
     }
 
-    /// A broker speaks as this voter.
+    /// Records the voter id that a broker uses in its Raft messages.
     pub(super) fn note_heard(&self, node: NodeId, voter: VoterId) {
         self.heard.borrow_mut().insert(node, voter);
     }
 
-    /// Looks at it, once nobody has it.
-    pub(super) async fn look<T>(&self, look: impl FnOnce(&Member<R::Disk>) -> T) -> T {
+    /// Reads the voter or observer, after waiting until no other task holds it.
+    pub(super) async fn look<T>(&self, read: impl FnOnce(&Member<R::Disk>) -> T) -> T {
         loop {
             let wait = self.free.wait();
             if let Some(member) = &*self.member.borrow() {
-                return look(member);
+                return read(member);
             }
             wait.await;
         }
@@ -253,11 +255,11 @@ impl<R: Runtime> Control<R> {
         }
     }
 
-    /// Takes note of what became of this voter's proposals.
+    /// Passes the outcomes of the voter's proposals to the tasks that wait for them.
     pub(super) fn note_outcomes(&self, voter: &mut Voter<R::Disk>) {
         for (position, outcome) in voter.take_outcomes() {
-            if let Some(waits) = self.planned.borrow_mut().get_mut(&position) {
-                *waits = Some(outcome);
+            if let Some(slot) = self.planned.borrow_mut().get_mut(&position) {
+                *slot = Some(outcome);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! One core.
+//! The state of one core, and how it applies new metadata.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
@@ -39,39 +39,39 @@ use crate::security::Audit;
 use crate::shard::Shard;
 use crate::{group, txn};
 
-/// Everything that one core owns. All of it is used by its own thread only.
+/// All state owned by one core. Only that core's thread accesses it.
 pub struct Core<R: Runtime> {
-    /// Runs its jobs.
+    /// Runs this core's tasks and provides its clocks.
     pub runtime: R,
-    /// Which core.
+    /// The index of this core.
     pub id: CoreId,
-    /// The process.
+    /// The state shared by all cores of the broker.
     pub node: Arc<Node>,
-    /// Its partitions and journal.
+    /// This core's partitions and journal.
     pub shard: Shard<R::Disk>,
     /// The data directory, for files outside the shard.
     pub(super) disk: R::Disk,
-    /// What it counts.
+    /// Event counters for the metrics.
     pub counters: Rc<Counters>,
-    /// How long its requests take.
+    /// Latency histograms for the stages of a request.
     pub clocks: Rc<StageClocks>,
-    /// Memory of its connections.
+    /// Buffers for client connections.
     pub buffers: Rc<Buffers<Piece<R>>>,
-    /// The budget of log memory held by replies.
+    /// The budget for log memory that unsent responses reference.
     pub leases: Rc<LeaseBudget>,
-    /// The budget of memory for records that replies hold copies of.
+    /// The budget for records copied into unsent responses.
     pub copies: Rc<LeaseBudget>,
-    /// Mail to the other cores.
+    /// Outgoing messages to the other cores.
     pub mailbox: Mailbox<Core<R>>,
-    /// Messages to other brokers and from them.
+    /// Connections and message queues to and from other brokers.
     pub peers: Peers,
-    /// Who waits for the high watermark of which partition here.
+    /// Operations that wait for the high watermark of a local partition.
     pub(crate) purgatory: RefCell<Purgatory<Waiting<R>>>,
-    /// Answers to producers.
+    /// Pending acknowledgements to producers.
     pub acks: Acknowledgements<R>,
-    /// Fetches of this core that wait.
+    /// Fetch requests that wait for data.
     pub fetches: DelayedFetches,
-    /// Answers lent to other cores.
+    /// Fetched records whose buffers are lent to other cores.
     pub loans: Loans<R>,
     /// Incremental fetch sessions that were opened on this core.
     pub fetch_sessions: RefCell<SessionCache>,
@@ -79,40 +79,35 @@ pub struct Core<R: Runtime> {
     pub(crate) groups: Hosts<group::Coordinator>,
     /// Coordinators of transactions.
     pub(crate) transactions: Hosts<txn::Coordinator>,
-    /// Looks into produced batches.
+    /// Validates produced batches.
     pub inspector: RefCell<Inspector>,
-    /// Places for what takes too long for this core's thread.
+    /// Limits how much slow work this core offloads to worker threads at a time.
     pub aside: Aside,
-    /// Where requests are worked on that take much memory.
+    /// Serializes requests that need a lot of memory.
     pub large_requests: Alone,
-    /// Partitions that have replicas on other brokers.
+    /// Replication state of this core's partitions.
     pub replicas: Replicas,
-    /// Partitions that are to go to other cores.
+    /// Pending partition moves and replica removals.
     pub(crate) moves: Moves,
-    /// Changes of the cluster: on core 0 alone.
+    /// The metadata quorum state. Only core 0 has it.
     pub control: Option<Control<R>>,
     catalog: RefCell<Rc<Catalog>>,
     apply: Apply,
-    /// Serves a connection that comes from another core.
+    /// Starts serving a connection that migrated from another core.
     landing: OnceCell<Box<dyn Fn(Moving<R>)>>,
     stopping: Cell<bool>,
-    /// It knows a newer image.
+    /// Notified after this core has applied a newer metadata image.
     pub(super) followed: Signal,
     /// Limits log lines that can repeat without bound.
     pub log_limiter: LogRateLimiter,
-    /// Says who changed what, and who was refused.
+    /// The audit log of changes and denied operations.
     pub(crate) audit: Rc<Audit>,
 }
 
 impl<R: Runtime> Core<R> {
-    /// A core over a shard that is open and hosts the partitions of `catalog`.
-    pub(crate) fn new(
-        setup: &Setup,
-        given: Given<R>,
-        catalog: Catalog,
-        shard: Shard<R::Disk>,
-    ) -> Rc<Core<R>> {
-        let Given { runtime, disk, id, node, image: _, control, apply } = given;
+    /// Creates a core from an open shard that already hosts its partitions of `catalog`.
+    pub(crate) fn new(setup: &Setup, args: Given<R>, catalog: Catalog, shard: Shard<R::Disk>) -> Rc<Core<R>> {
+        let Given { runtime, disk, id, node, image: _, control, apply } = args;
         let (sizes, tight) = (&setup.sizes, &setup.tight_cores);
         apply(catalog.broker());
         Rc::new(Core {
@@ -151,23 +146,23 @@ impl<R: Runtime> Core<R> {
         })
     }
 
-    /// Says what becomes of connections that come from other cores.
+    /// Sets the handler for client connections that migrate from other cores.
     ///
     /// # Panics
-    /// At a second call.
-    pub fn land_with(&self, landing: impl Fn(Moving<R>) + 'static) {
-        assert!(self.landing.set(Box::new(landing)).is_ok(), "a core has one network half");
+    /// Panics if a handler is already set.
+    pub fn land_with(&self, handler: impl Fn(Moving<R>) + 'static) {
+        assert!(self.landing.set(Box::new(handler)).is_ok(), "the migration handler is already set");
     }
 
-    /// A connection comes from another core.
+    /// Accepts a client connection that migrated from another core.
     pub fn land(&self, moving: Moving<R>) {
-        self.landing.get().expect("set before the first mail is read")(moving);
+        self.landing.get().expect("the migration handler is set before messages arrive")(moving);
     }
 
-    /// What must hold between any two steps: a simulated machine looks after each.
+    /// Asserts the core's invariants. The simulator calls it after every step.
     ///
     /// # Panics
-    /// If something does not.
+    /// Panics if an invariant is violated.
     pub fn check(&self, turn: usize) {
         self.shard.check(turn);
         self.purgatory.borrow().check();
@@ -179,13 +174,13 @@ impl<R: Runtime> Core<R> {
         self.runtime.monotonic()
     }
 
-    /// Begins a piece of work: synchronous, without an await before [`Core::fair`].
+    /// Starts timing a synchronous unit of work. Do not await anything before calling [`Core::end_work`].
     #[must_use]
     pub fn begin_work(&self) -> R::Work {
         self.runtime.begin_work()
     }
 
-    /// Ends it: if the core has worked for long enough, others have their turn.
+    /// Ends a unit of work, and yields to other tasks if the time slice is used up.
     pub async fn fair(&self, work: R::Work) {
         self.runtime.end_work(work).await;
     }
@@ -195,25 +190,26 @@ impl<R: Runtime> Core<R> {
         self.runtime.limited(limit, event).await;
     }
 
-    /// Both clocks; the wall clock goes by what the store knows where it was never set.
+    /// The monotonic and wall-clock time. If the system clock was never set, the wall-clock time is derived from stored
+    /// timestamps.
     #[must_use]
     pub fn now(&self) -> Now {
         self.shard.present(self.runtime.now()).now
     }
 
-    /// The cluster as this core knows it now.
+    /// The latest cluster metadata that this core has applied.
     #[must_use]
     pub fn catalog(&self) -> Rc<Catalog> {
         self.catalog.borrow().clone()
     }
 
-    /// Whether requests that wait must be answered now, because the broker stops.
+    /// Whether the broker is shutting down, so that delayed requests must complete immediately.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.stopping.get()
     }
 
-    /// Lets every request that waits go.
+    /// Begins the shutdown: wakes all delayed fetches and stops the coordinators.
     pub fn stop_waiting(&self) {
         self.stopping.set(true);
         self.fetches.wake_all();
@@ -221,14 +217,14 @@ impl<R: Runtime> Core<R> {
         self.transactions.end();
     }
 
-    /// Takes over a newer image: hosts partitions that are new here, applies changed settings, forgets those that went to
-    /// another core, and lets go of those that are gone, whose space is given back in the background.
+    /// Applies a newer metadata image. It creates new local partitions, updates settings and roles, drops partitions
+    /// that moved to another core, and removes deleted ones. Their disk space is reclaimed in the background.
     pub fn follow(self: &Rc<Self>, image: Image) {
         let old = self.catalog();
         if image.position() <= old.image().position() && old.image().cluster().is_some() {
             return;
         }
-        let is_renewed = !old.image().sessions().eq(image.sessions());
+        let sessions_changed = !old.image().sessions().eq(image.sessions());
         let new = Rc::new(old.follow(image, &self.node));
         if new.broker() != old.broker() {
             (self.apply)(new.broker());
@@ -237,21 +233,21 @@ impl<R: Runtime> Core<R> {
             self.forget_topic(&entry.topic.name);
             entry.topic.keyed().for_each(|(key, _)| self.shard.forget_left(key));
             for key in self.own_partitions(entry) {
-                let core = self.clone();
+                let (core, topic) = (self.clone(), entry.topic.name.clone());
                 self.runtime.spawn(async move {
                     if let Err(error) = core.shard.delete(key).await {
-                        tracing::error!(%key, %error, "a deleted partition's space was not given back");
+                        tracing::error!(topic, %key, %error, "failed to remove the files of a deleted partition");
                     }
                 });
             }
         }
-        for entry in new.topics_unlike((!is_renewed).then_some(&old)) {
+        for entry in new.topics_unlike((!sessions_changed).then_some(&old)) {
             match old.topic_by_id(entry.topic.id) {
                 None => self.own_partitions(entry).for_each(|key| self.host(entry, key)),
-                Some(before) if Rc::ptr_eq(before, entry) && !is_renewed => continue,
+                Some(before) if Rc::ptr_eq(before, entry) && !sessions_changed => continue,
                 Some(before) if Rc::ptr_eq(before, entry) => {}
                 Some(before) => {
-                    let known = before.topic.partitions.len() as i32;
+                    let old_partition_count = before.topic.partitions.len() as i32;
                     let owns = |entry: &TopicEntry, key: PartitionKey| {
                         self.node.core_of(&entry.topic.partitions[key.index as usize]) == self.id
                     };
@@ -263,22 +259,22 @@ impl<R: Runtime> Core<R> {
                             .get(key.index as usize)
                             .is_some_and(|state| self.node.holds(state))
                     };
-                    let gone = self.own_partitions(before).filter(|&key| !holds(entry, key));
-                    gone.for_each(|key| self.let_go(key));
+                    let removed = self.own_partitions(before).filter(|&key| !holds(entry, key));
+                    removed.for_each(|key| self.let_go(key));
                     let moved = |key: &PartitionKey| holds(entry, *key) && !owns(entry, *key);
                     for key in self.own_partitions(before).filter(moved) {
-                        // Core 0 decides on changes, and would never come to an end.
+                        // The planted bug spares core 0, whose metadata changes would otherwise never finish.
                         if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
                             return;
                         }
                         if !self.shard.leave(key) {
-                            // The metadata was quicker: who proposed the move did not hear that it is made.
+                            // The move was committed, but the task that proposed it never learned the outcome.
                             let partition = &entry.topic.partitions[key.index as usize];
                             self.move_partition(key, self.node.core_of(partition));
                         }
                     }
                     for key in self.own_partitions(entry) {
-                        if key.index >= known || !holds(before, key) {
+                        if key.index >= old_partition_count || !holds(before, key) {
                             self.host(entry, key);
                         } else if before.settings != entry.settings || !owns(before, key) {
                             self.shard.update(key, TopicSettings::clone(&entry.settings));
@@ -294,7 +290,8 @@ impl<R: Runtime> Core<R> {
         self.followed.notify();
     }
 
-    /// A partition is new here. One that was here before is so once that is gone.
+    /// Creates a local replica. If an earlier replica of the partition is still being removed, the removal task creates
+    /// the new one when it has finished.
     pub(super) fn host(&self, entry: &TopicEntry, key: PartitionKey) {
         if !self.is_leaving(key) {
             self.shard.create(hosted(&self.node, entry, key));
@@ -305,12 +302,12 @@ impl<R: Runtime> Core<R> {
         &'a self,
         entry: &'a TopicEntry,
     ) -> impl Iterator<Item = PartitionKey> + 'a {
-        let here = |p: &Partition| self.node.holds(p) && self.node.core_of(p) == self.id;
-        entry.topic.keyed().filter(move |(_, p)| here(p)).map(|(key, _)| key)
+        let is_local = |p: &Partition| self.node.holds(p) && self.node.core_of(p) == self.id;
+        entry.topic.keyed().filter(move |(_, p)| is_local(p)).map(|(key, _)| key)
     }
 }
 
-/// One core's share of the slots.
+/// One core's share of the fetch session cache.
 pub(crate) fn session_limits(node: &Node, id: CoreId) -> SessionLimits {
     let (slots, cores) = (node.settings.fetch_session_slots as usize, usize::from(node.cores));
     let slots = slots / cores + usize::from(usize::from(id.0) < slots % cores);

@@ -1,66 +1,64 @@
-//! Bounds that no setting moves.
+//! Fixed limits that are not configurable.
 
-/// Requests of one connection that may wait for their replies. One more stops reading from it.
+/// The most in-flight requests per connection. At the limit, the broker stops reading from the connection.
 pub const SLOTS_MAX: usize = 256;
 
-/// Reply bytes of one connection that may wait to be sent. Beyond, reading from it stops.
+/// The most unsent response bytes per connection. Above the limit, the broker stops reading from the connection.
 pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Requests above this many bytes, but those with records and those that wait for others, are worked on one at a time
-/// on each core: decoded, and answered, a request may take a constant times its bytes.
+/// Each core handles requests above this size one at a time, because decoding and responding can take a multiple of the
+/// request's size in memory. Requests that carry records or wait for other requests are exempt.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
-/// Topics, resources, partitions or keys that one request may name, where each is answered by itself: as many as a
-/// large Kafka cluster has partitions. An answer may take some hundred bytes for each.
+/// The most topics, resources, partitions or keys in a request that gets a result for each. This is about the partition
+/// count of a large Kafka cluster. Each result can take several hundred bytes.
 pub const ITEMS_PER_REQUEST_MAX: usize = 200_000;
 
-/// So many items of a request are worked on before others have their turn.
+/// The number of request items processed before yielding to other tasks.
 pub const ITEMS_AT_ONCE: u32 = 256;
 
-/// Bytes that one answer tells of groups, before the last of them. Those behind it are answered
-/// COORDINATOR_NOT_AVAILABLE, with which clients ask for them again.
+/// The most bytes of group data in one response, not counting the group that crosses the limit. Later groups get
+/// COORDINATOR_NOT_AVAILABLE, which makes clients retry them.
 pub const GROUPS_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Producers that one answer describes; the partition that passes it is the last.
+/// The most producers described in one response. The partition that crosses the limit is the last one described.
 pub const PRODUCERS_PER_ANSWER_MAX: usize = 20_000;
 
-/// Partitions of a fetch whose memory is kept for the connection's next one.
+/// The largest partition count for which a fetch's allocations are reused by the connection's next fetch.
 pub const FETCH_KEPT_MAX: usize = 1024;
 
-/// Bytes that the fetch sessions of one core take at most. Beyond, older ones give way by the rule of
-/// KIP-227, or the client fetches without a session.
+/// The memory limit for one core's fetch sessions. At the limit, older sessions are evicted according to KIP-227, or
+/// the client fetches without a session.
 pub const FETCH_SESSION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Bytes of batches that one other core was sent and has not answered. Beyond, the connections that write them wait.
+/// The most unacknowledged batch bytes in flight to another core. At the limit, producer connections wait.
 pub const MAIL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Bytes of records that one coordinator has decided on and that are not safe yet. Beyond, whoever asks for more is
-/// answered COORDINATOR_NOT_AVAILABLE.
+/// The most bytes of uncommitted records per coordinator. Above the limit, requests that would write more get
+/// COORDINATOR_NOT_AVAILABLE.
 pub const COORDINATOR_APPENDS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Partitions of one fetch that wake it as they grow. Those of a larger one are looked at again
-/// at short intervals.
+/// The most partitions that a delayed fetch watches for appends. A larger fetch is polled at short intervals.
 pub const WATCHED_MAX: usize = 4096;
 
-/// Topics that are created or deleted in one change.
+/// The most topics created or deleted in one metadata change.
 pub const TOPICS_PER_REQUEST_MAX: usize = 1000;
 
-/// Committed offsets of groups that the metrics page names, on all cores together. How many more there are
-/// is one of its figures.
+/// The most committed-offset series on the metrics page, across all cores. A metric counts the omitted ones.
 pub const GROUP_SERIES_MAX: usize = 5000;
 
-/// Bytes of group and topic names among them: a group's id may have 32 KiB.
+/// The most bytes of group and topic names in those series. A single group id can be 32 KiB long.
 pub const GROUP_SERIES_BYTES_MAX: usize = 1024 * 1024;
 
-/// Partitions of one core that are asked at a time how far groups are behind in them.
+/// The most partitions of one core that are queried for consumer lag at a time.
 pub const LAG_ASKED_MAX: usize = 256;
 
-/// Of those, for one page, partitions whose disk is asked how old the first unread record is. The others'
-/// age is told when a later page comes to them.
+/// The most partitions per scrape for which the timestamp of the first unconsumed record is read from disk. Later
+/// scrapes cover the remaining partitions.
 pub const LAG_COLD_READS_MAX: usize = 16;
 
-/// Topics that the metrics page names. How many more there are is one of its figures.
+/// The most topics listed on the metrics page. A metric counts the omitted ones.
 pub const TOPIC_SERIES_MAX: usize = 2000;
 
-/// Partitions of them that it names.
+/// The most partitions listed on the metrics page.
 pub const PARTITION_SERIES_MAX: usize = 5000;

@@ -1,34 +1,37 @@
 //! One broker: everything between its sockets and its disk.
 //!
-//! A [`Core`] owns the partitions, coordinators and connections of one thread; cores talk by mail. It reaches tasks, clocks
-//! and threads through [`crate::io::Runtime`], files through [`crate::io::Disk`], and a client through its [`Outbox`].
+//! A [`Core`] owns the partitions, coordinators and connections of one thread. Cores communicate by message. A core
+//! reaches tasks, clocks and threads through [`crate::io::Runtime`], files through [`crate::io::Disk`], and each client
+//! through its [`Outbox`].
 //!
-//! | place | decides |
+//! | module | responsibility |
 //! |---|---|
-//! | `start` | how it starts, what it does by itself, how it ends |
+//! | `start` | startup, background tasks and shutdown |
 //! | `requests` | one file per API key: decode, route, await, encode |
-//! | `purgatory` | that a produce or a fetch waits, and for how long |
-//! | `reads` | what a fetch is given, and from where |
-//! | `coordinators` | where what is coordinated lives: decided by a machine, kept in a partition |
-//! | `groups`, `transactions` | the two kinds of that |
-//! | `clients` | what all cores share to know clients |
-//! | `audit_topic` | brings the audit log to its topic |
-//! | `control`, `changes`, `requested_change` | changes of the cluster: decided, made durable, told to every core, then answered |
-//! | `core`, `process` | what one core has, and what all of them know |
-//! | `cluster` | several brokers are one: founding, the quorum at work, who is there |
-//! | `moves` | partitions that go to another core while the broker runs |
-//! | `catalog`, `view` | topics with their settings resolved; the nodes that clients of a listener see |
-//! | `replicas` | partitions that other brokers have too: copies that leave and come |
-//! | `mailbox` | what cores send each other |
-//! | `peers` | connections to the other brokers of the cluster |
-//! | `connection` | replies in order, and the memory of connections |
+//! | `purgatory` | delayed produce and fetch requests |
+//! | `reads` | reading records for fetches |
+//! | `coordinators` | hosting coordinator state machines on internal topic partitions |
+//! | `groups`, `transactions` | the group and transaction coordinators |
+//! | `clients` | authentication and quota state shared by all cores |
+//! | `audit_topic` | writing audit events to a topic |
+//! | `control`, `changes`, `requested_change` | deciding, committing and applying metadata changes |
+//! | `core`, `process` | per-core state and broker-wide state |
+//! | `cluster` | bootstrap, the metadata quorum, broker liveness and leader elections |
+//! | `moves` | moving partitions between cores and brokers |
+//! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
+//! | `replicas` | replication between leaders and followers |
+//! | `mailbox` | cross-core messages |
+//! | `peers` | inter-broker connections |
+//! | `connection` | response ordering and memory of client connections |
 //! | `sessions` | fetch sessions (KIP-227) |
-//! | `turns`, `limits` | who goes first, and how much is too much |
-//! | `measure`, `topic_logs`, `standing` | what the pages of the broker tell |
+//! | `turns`, `limits` | scheduling primitives and fixed limits |
+//! | `measure`, `topic_logs`, `directory_status` | data for the metrics and admin pages |
 //!
-//! Invariants: a core's state is touched by its own thread only; mail to a core is handled in the order in which it was sent,
-//! appends among it in that order too; a lent slice is kept until its release came back; an acknowledgement leaves only
-//! after what it promises holds: see `purgatory`.
+//! Invariants:
+//! - Only a core's own thread accesses its state.
+//! - Messages from one core to another are handled in the order sent, and appends keep their relative order.
+//! - A lent buffer stays alive until the borrowing core releases it.
+//! - An acknowledgement is sent only once its durability guarantee holds. See `purgatory`.
 
 mod audit_topic;
 mod catalog;

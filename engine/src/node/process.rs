@@ -1,4 +1,4 @@
-//! What every core knows of the process that it is part of.
+//! Broker-wide state shared by all cores.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -12,54 +12,55 @@ use crate::node::clients::Clients;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::standing::Standing;
 
-/// What every core knows of the process: unchanging, but for its `slots`, `is_unreachable`, `is_diverged` and `standing`.
+/// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
+/// `is_diverged` and `directory_status` change at run time.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
     pub cluster: Uuid,
     /// This broker's id.
     pub id: NodeId,
-    /// New for each life of the process, where there are other brokers.
+    /// A random id for this run of the broker process. It is nil on a standalone broker.
     pub incarnation: Uuid,
-    /// The incarnations that have run on its data directory, this one included.
+    /// The incarnations that have run on the data directory, including this one.
     pub starts: StartHistory,
     /// `meta/progress` as it was at startup.
     pub stored_progress: ProgressFile,
-    /// Its committed metadata contradicts the quorum's, so it refuses replication.
+    /// Whether the broker's committed metadata contradicts the quorum's. If so, it refuses replication.
     pub is_diverged: AtomicBool,
-    /// Where its data lies: an absolute path.
+    /// The absolute path of the data directory.
     pub data_dir: String,
-    /// The id of that directory.
+    /// The id of the data directory.
     pub directory: Uuid,
-    /// What clients of each listener are told, in the order of the listeners.
+    /// The advertised address of each listener, in listener order.
     pub advertised: Vec<Listener>,
-    /// The listener that shows a node for each core, if there is one.
+    /// The listener that advertises each core as a node, if configured.
     pub direct: Option<CoreDirect>,
-    /// The settings it was started with.
+    /// The settings at startup, without dynamic overrides.
     pub settings: BrokerSettings,
-    /// How many cores it runs on.
+    /// The number of cores that the broker runs on.
     pub cores: u16,
-    /// How many connections each of them serves.
+    /// The number of client connections on each core.
     pub slots: ConnectionSlots,
     /// Most voters are running but cannot connect to this broker, so it presents itself to clients as fenced.
     pub is_unreachable: AtomicBool,
-    /// Nothing is taken: see `server.read_only`.
+    /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
-    /// What it knows clients by.
+    /// Authentication and quota state.
     pub clients: Arc<Clients>,
-    /// Whether its data is still there.
+    /// Whether the data directory is still present and writable.
     pub standing: Arc<Standing>,
 }
 
 impl Node {
-    /// The core that owns a partition. Placement is kept in the metadata; a broker that runs on
-    /// fewer cores than the one that placed it folds the rest onto them.
+    /// The core that owns a partition. The metadata stores the assignment, which wraps around if this broker has fewer
+    /// cores than the broker that made it.
     #[must_use]
     pub fn core_of(&self, partition: &Partition) -> CoreId {
         CoreId(partition.core.0 % self.cores)
     }
 
-    /// What it is as a voter of the metadata.
+    /// This broker's identity in the metadata quorum.
     #[must_use]
     pub fn replica_key(&self) -> ReplicaKey {
         ReplicaKey { node: self.id, directory: self.directory }
@@ -70,13 +71,13 @@ impl Node {
         !self.read_only && image.sessions().any(|(other, _)| other != self.id)
     }
 
-    /// Whether this broker has a replica of it.
+    /// Whether this broker is assigned a replica of the partition.
     #[must_use]
     pub fn holds(&self, partition: &Partition) -> bool {
         partition.replicas.contains(&self.id)
     }
 
-    /// Whether this broker leads it.
+    /// Whether the metadata names this broker as the partition's leader.
     #[must_use]
     pub fn leads(&self, partition: &Partition) -> bool {
         partition.leader == Some(self.id)
@@ -89,7 +90,7 @@ impl Node {
     pub fn cluster_name(&self) -> String {
         const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         let mut bits = u128::from_be_bytes(*self.cluster.as_bytes());
-        // 22 digits hold 132 bits: the last one carries four zero bits behind the id.
+        // 22 digits hold 132 bits, so the last digit is padded with four zero bits.
         let mut out = [0; 22];
         out[21] = DIGITS[((bits & 3) << 4) as usize];
         bits >>= 2;
@@ -101,11 +102,11 @@ impl Node {
     }
 }
 
-/// The listener that shows a node for each core.
+/// The listener that advertises each core as a separate node (`net.core_direct`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoreDirect {
-    /// Which listener.
+    /// The index of the listener.
     pub listener: usize,
-    /// The port of each core, as clients are told.
+    /// The advertised port of each core.
     pub ports: Vec<u16>,
 }

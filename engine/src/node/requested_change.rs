@@ -1,8 +1,8 @@
 //! Metadata changes that a client waits for: they are retried until the request's timeout.
 //!
-//! A proposal names the log position it was decided on, and can only be committed directly after it. If its outcome is unknown it
-//! is therefore safe to repeat, and the entry after that position shows whether it succeeded. Deciding again without that check
-//! would report a client's own new topic as TOPIC_ALREADY_EXISTS.
+//! A proposal names the log position it was decided on, and can only be committed directly after it. If its outcome is
+//! unknown it is therefore safe to repeat, and the entry after that position shows whether it succeeded. Deciding again
+//! without that check would report a client's own new topic as TOPIC_ALREADY_EXISTS.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -51,7 +51,8 @@ struct Proposal<T> {
 }
 
 impl<R: Runtime> Core<R> {
-    /// As [`Core::change`], but outlasts controller elections until `timeout`. A sole voter waits for its disk instead.
+    /// Like [`Core::change_metadata`], but retries across controller elections until `timeout`. A sole voter ignores
+    /// the timeout and waits for its disk.
     pub(crate) async fn change_within<T, F>(
         self: &Rc<Self>,
         timeout: ChangeTimeout,
@@ -68,7 +69,7 @@ impl<R: Runtime> Core<R> {
     }
 }
 
-/// Runs `change` with its deadline, and stops waiting for it then. Call it on core 0.
+/// Runs `change`, and stops waiting for it at the deadline. Call it on core 0.
 pub(super) async fn run_within<R: Runtime, T: 'static, F>(
     core: Rc<Core<R>>,
     timeout: ChangeTimeout,
@@ -139,7 +140,8 @@ pub(super) async fn retry<R: Runtime, T>(
     Err(ControlError::TimedOut)
 }
 
-/// Whether the committed entry after the proposal's base holds its records. Fails if a snapshot has replaced that entry.
+/// Whether the committed entry after the proposal's base holds its records. Fails if a snapshot has replaced that
+/// entry.
 async fn is_committed<R: Runtime, T>(core: &Core<R>, proposal: &Proposal<T>) -> Result<bool, ControlError> {
     let entries = core.control().look(|member| member.behind(proposal.base)).await;
     let entry = entries.and_then(|entries| entries.first()?.decode().ok()).ok_or(ControlError::InDoubt)?;

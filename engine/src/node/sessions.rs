@@ -1,4 +1,4 @@
-//! Fetch sessions: each lives on the core that opened it, whose number its id tells.
+//! Fetch session ids. A session lives on the core that opened it, and its id encodes that core.
 
 use std::rc::Rc;
 
@@ -7,11 +7,11 @@ use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::node::mailbox::mail::Mail;
 
-/// Ids are made of this many random bits, and stay below 2^31 with a core's number in them.
+/// The random bits in a session id. This leaves space to add the core index and stay below 2^31.
 const ID_BITS: u32 = 30;
 
 impl<R: Runtime> Core<R> {
-    /// A number that is hard to guess, for a session of this core.
+    /// Generates a hard-to-guess id for a fetch session on this core.
     #[must_use]
     pub fn fresh_session_id(&self) -> i32 {
         let cores = i32::from(self.node.cores);
@@ -19,7 +19,7 @@ impl<R: Runtime> Core<R> {
         random - random % cores + i32::from(self.id.0)
     }
 
-    /// Closes a session, whichever core has it; soon, if that is another.
+    /// Closes a fetch session. A session on another core is closed asynchronously.
     pub fn close_fetch_session(self: &Rc<Self>, id: i32) {
         let Ok(number) = u32::try_from(id) else { return };
         let owner = CoreId((number % u32::from(self.node.cores)) as u16);

@@ -1,9 +1,9 @@
-//! What the process knows of its data directory: every core and the admin endpoint look here.
+//! The status of the data directory, shared by all cores and the admin endpoint.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What is known of the data directory.
+/// Whether the data directory is lost or its file system is read-only.
 #[derive(Debug, Default)]
 pub struct Standing {
     lost: OnceLock<String>,
@@ -11,25 +11,24 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// What happened to the directory and what to do, once it is not there any more. It never comes back to a
-    /// broker that runs.
+    /// The cause and remedy if the data directory is lost. This state lasts until the broker restarts.
     #[must_use]
     pub fn lost(&self) -> Option<&str> {
         self.lost.get().map(String::as_str)
     }
 
-    /// It is not there any more. Only the first word counts.
-    pub fn lose(&self, what: String) {
-        let _ = self.lost.set(what);
+    /// Marks the data directory as lost. Only the first reason is kept.
+    pub fn lose(&self, reason: String) {
+        let _ = self.lost.set(reason);
     }
 
-    /// Whether its file system takes no writes now.
+    /// Whether the file system is currently read-only.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.read_only.load(Ordering::Relaxed)
     }
 
-    /// Whether its file system takes no writes from now on; true if that is news.
+    /// Records whether the file system is read-only. Returns `true` if the state changed.
     pub fn set_read_only(&self, read_only: bool) -> bool {
         self.read_only.swap(read_only, Ordering::Relaxed) != read_only
     }

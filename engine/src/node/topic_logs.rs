@@ -1,39 +1,40 @@
-//! How much each topic of a core takes and holds: worked out when a page asks, topic by topic, between which requests are
-//! served.
+//! Per-topic log statistics of one core, collected on demand. The collection can yield after each topic so that it does
+//! not delay requests.
 
 use super::core::Core;
 use crate::base::PartitionKey;
 use crate::io::Runtime;
 use crate::shard::LogStats;
 
-/// The logs of one topic that a core has.
+/// Log statistics for the partitions of one topic on one core.
 #[derive(Clone, Debug)]
 pub struct TopicLogs {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// Its partitions here, each with its index.
+    /// The index and statistics of each partition on this core.
     pub logs: Vec<(i32, LogStats)>,
 }
 
 impl<R: Runtime> Core<R> {
-    /// What the logs of this core hold.
+    /// Collects the statistics of all logs on this core.
     pub async fn topic_logs(&self) -> Vec<TopicLogs> {
         let catalog = self.catalog();
-        let mut found = Vec::new();
+        let mut topics = Vec::new();
         for entry in catalog.topics() {
             let work = self.begin_work();
-            let here = (0..).zip(&entry.topic.partitions).filter(|(_, at)| self.node.core_of(at) == self.id);
-            let logs: Vec<(i32, LogStats)> = here
+            let local =
+                (0..).zip(&entry.topic.partitions).filter(|(_, state)| self.node.core_of(state) == self.id);
+            let logs: Vec<(i32, LogStats)> = local
                 .filter_map(|(index, _)| {
                     let key = PartitionKey { topic: entry.topic.id, index };
                     Some((index, self.shard.log_stats(key)?))
                 })
                 .collect();
             if !logs.is_empty() {
-                found.push(TopicLogs { topic: entry.topic.name.clone(), logs });
+                topics.push(TopicLogs { topic: entry.topic.name.clone(), logs });
             }
             self.fair(work).await;
         }
-        found
+        topics
     }
 }

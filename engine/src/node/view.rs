@@ -1,16 +1,16 @@
-//! How the cluster looks through one listener.
+//! The cluster as it is advertised on one listener.
 //!
-//! Through most of them this broker is one node. Through the *core-direct* one (`net.core_direct`) it is a
-//! node for each core, at a port of its own, so that clients connect to the very core that owns a partition
-//! or coordinates a group, and nothing that they ask has to go by mail to another core.
+//! On an ordinary listener this broker is one node. On the *core-direct* listener (`net.core_direct`) each core is a
+//! node with its own port. Clients then connect directly to the core that owns a partition or coordinates a group, and
+//! their requests need no cross-core messages.
 //!
-//! | of | id |
+//! | node | id |
 //! |---|---|
 //! | a broker | `node.id` |
 //! | a core, through the core-direct listener | 2^20 + 1024 × `node.id` + core |
 //!
-//! The ids of cores are never stored, and begin above every `node.id` that is allowed. Whoever comes with one
-//! means this broker: its settings and log directories are told under either.
+//! Core node ids are never stored, and are greater than any valid `node.id`. A request for settings or log directories
+//! may identify this broker by either kind of id.
 
 use std::sync::atomic::Ordering;
 
@@ -18,26 +18,26 @@ use super::process::{CoreDirect, Node};
 use crate::base::{CoreId, NodeId};
 use crate::metadata::{Image, Partition};
 
-/// Where the ids of cores begin; `node.id` ends below it.
+/// The lowest core node id. Every valid `node.id` is below it.
 const IDS_OF_CORES: i32 = 1 << 20;
 
-/// Ids of cores that each node has: more than the cores of any.
+/// The core node ids reserved per broker, which is more than any broker has cores.
 const IDS_PER_NODE: i32 = 1 << 10;
 
-/// Where a node is found through one listener.
+/// The advertised address of a node on one listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeAddress {
-    /// Which node: a broker or a core.
+    /// The node id of a broker or core.
     pub id: i32,
     /// Host name or address.
     pub host: String,
     /// Port.
     pub port: u16,
-    /// The rack it stands in.
+    /// The broker's rack.
     pub rack: Option<String>,
 }
 
-/// How the cluster looks through one listener.
+/// The cluster as it is advertised on one listener.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     node: &'a Node,
@@ -46,14 +46,14 @@ pub struct View<'a> {
 }
 
 impl Node {
-    /// How the cluster looks through listener `listener`.
+    /// The view of the cluster for the listener with this index.
     #[must_use]
     pub fn view(&self, listener: usize) -> View<'_> {
         let direct = self.direct.as_ref().filter(|direct| direct.listener == listener);
         View { node: self, listener, direct }
     }
 
-    /// Whether a client that names node `id` means this broker, through whichever listener.
+    /// Whether node `id` refers to this broker or one of its cores, on any listener.
     #[must_use]
     pub fn is_named_by(&self, id: i32) -> bool {
         let first = id_of_core(self.id, CoreId(0));
@@ -67,13 +67,13 @@ fn id_of_core(node: NodeId, core: CoreId) -> i32 {
 }
 
 impl View<'_> {
-    /// The nodes that clients of this listener can reach, by id.
+    /// The live nodes that clients of this listener can reach, sorted by id.
     #[must_use]
     pub fn nodes(&self, image: &Image) -> Vec<NodeAddress> {
         self.nodes_that(image, true)
     }
 
-    /// Those of the cluster that are out of reach for everybody, by id.
+    /// The fenced nodes, sorted by id.
     #[must_use]
     pub fn fenced(&self, image: &Image) -> Vec<NodeAddress> {
         self.nodes_that(image, false)
@@ -99,9 +99,9 @@ impl View<'_> {
                 }
                 (true, None) => add(id.0, &ours.host, ours.port),
                 (false, _) => {
-                    // Without such a listener these clients cannot reach it.
-                    if let Some(at) = broker.endpoints.iter().find(|e| e.name == ours.name) {
-                        add(id.0, &at.host, at.port);
+                    // A broker without a listener of this name is unreachable for these clients.
+                    if let Some(endpoint) = broker.endpoints.iter().find(|e| e.name == ours.name) {
+                        add(id.0, &endpoint.host, endpoint.port);
                     }
                 }
             }
@@ -110,25 +110,25 @@ impl View<'_> {
         out
     }
 
-    /// The id of the node that answers for a core of this broker.
+    /// The node id under which a core of this broker is advertised.
     #[must_use]
     pub fn core(&self, core: CoreId) -> i32 {
         self.direct.map_or(self.node.id.0, |_| id_of_core(self.node.id, core))
     }
 
-    /// Whether each core of this broker is a node here.
+    /// Whether this listener advertises each core as a node.
     #[must_use]
     pub fn shows_cores(&self) -> bool {
         self.direct.is_some()
     }
 
-    /// The core of this broker that is node `id` here.
+    /// The core of this broker that is advertised as node `id`.
     #[must_use]
     pub fn core_named(&self, id: i32) -> Option<CoreId> {
         (0..self.node.cores).map(CoreId).find(|&core| self.shows_cores() && self.core(core) == id)
     }
 
-    /// The id of the node that takes changes of the cluster.
+    /// The node id advertised as the controller. It is always this broker, because any broker accepts metadata changes.
     #[must_use]
     pub fn controller(&self) -> i32 {
         self.core(CoreId(0))
@@ -143,17 +143,17 @@ impl View<'_> {
             .map_or(-1, |leader| self.replica(partition, leader))
     }
 
-    /// The ids of some of a partition's replicas.
+    /// Maps replicas of a partition to their advertised node ids.
     #[must_use]
     pub fn replicas(&self, partition: &Partition, replicas: &[NodeId]) -> Vec<i32> {
         replicas.iter().map(|&replica| self.replica(partition, replica)).collect()
     }
 
-    /// The ids of a partition's replicas on brokers that are not there.
+    /// The node ids of the partition's replicas on brokers that are not live.
     #[must_use]
     pub fn offline_replicas(&self, partition: &Partition, image: &Image) -> Vec<i32> {
-        let away = partition.replicas.iter().filter(|node| !image.is_live(**node));
-        away.map(|&replica| self.replica(partition, replica)).collect()
+        let offline = partition.replicas.iter().filter(|node| !image.is_live(**node));
+        offline.map(|&replica| self.replica(partition, replica)).collect()
     }
 
     fn replica(&self, partition: &Partition, replica: NodeId) -> i32 {

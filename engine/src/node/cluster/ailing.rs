@@ -1,14 +1,14 @@
-//! A broker that cannot write says so, and one whose disk is slow: its process lives on, and its connections with it, so nobody else
-//! would notice. What it cannot write while the rest of it works, others lead.
+//! Reports a failed, slow or full disk to the other brokers. They cannot detect it themselves, because the process and
+//! its connections stay up. A broker also gives up leadership of individual partitions that it cannot write.
 //!
-//! | what it says | what others do |
-//! |---|---|
-//! | it can write nothing | it is [fenced](super::presence), whatever that costs |
-//! | its disk is slow | whatever it leads and another one in sync can lead, that one leads; and nobody waits for it where two others are in sync, or as many as must be |
-//! | its disk is full | in-sync replicas with free space take over its partitions; it stays in each ISR until it lags, because it still replicates offset commits |
+//! - **Failed disk:** the broker is [fenced](super::liveness), even if partitions go offline as a result.
+//! - **Slow disk:** other in-sync replicas take over its leaderships. It leaves each ISR that has two other members, or
+//!   as many as the topic requires.
+//! - **Full disk:** in-sync replicas with free space take over its leaderships. It stays in each ISR until it lags,
+//!   because it still replicates offset commits.
 //!
-//! Whoever is slow together with all others keeps what it has. One that is well again joins the in-sync replicas, and leads what it is
-//! the preferred leader of once it has been there for as long as one that was away.
+//! If all replicas are slow, leadership does not move. A recovered broker rejoins the ISRs, and regains its preferred
+//! leaderships after the same delay as a restarted broker.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,37 +25,37 @@ use crate::node::core::Core;
 use crate::peer::Protocols;
 use crate::shard::SpaceLevel;
 
-/// How often a broker looks at its cores, and says that one cannot write.
+/// How often a broker checks the disk health of its cores and reports problems.
 pub(super) const SAID_EVERY: Duration = Duration::from_millis(500);
 
-/// One that has not said so for this long can write again.
+/// A report of a disk problem expires unless it is repeated within this time.
 const OVER_AFTER: Duration = Duration::from_secs(2);
 
-/// One that follows the metadata no more for this long, for it cannot write what is committed, counts as one that cannot write: it would
-/// never hear that it leads something.
+/// A broker that cannot persist committed metadata for this long reports a failed disk, because it would never learn of
+/// new leaderships.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
-/// A disk is slow once a journal frame takes so long. One that does not answer is found to have failed after 30 s.
+/// The disk is slow once a journal frame has been in flight for this long. After 30 s it counts as failed.
 const SLOW_AFTER: Duration = Duration::from_millis(1_500);
 
-/// It is not well while one takes so long.
+/// A slow disk recovers only while its write latency stays below this.
 const WELL_BELOW: Duration = Duration::from_millis(500);
 
-/// A slow disk is well when it was for so long.
+/// How long the latency must stay low before a slow disk counts as healthy.
 const WELL_AFTER: Duration = Duration::from_secs(5);
 
-/// Each time that it is slow again within ten times that, it has to be well for twice as long, up to this.
+/// The longest recovery period. The period doubles whenever the disk turns slow again within ten periods.
 const WELL_AFTER_MAX: Duration = Duration::from_mins(10);
 
-/// Whether a disk is slow: it takes little to be, and long to be well again, so that partitions do not wander to and fro.
+/// Detects a slow disk. It triggers immediately but recovers slowly, so that leadership does not flap.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
-    /// The flush time from which the disk is slow.
+    /// The write latency at which the disk counts as slow.
     slow_after: Duration,
     is_slow: bool,
-    /// When it was not well last.
+    /// When high latency was last observed on the slow disk.
     unwell: Instant,
-    /// It has to be well for so long.
+    /// How long the latency must stay low for the disk to recover.
     well_after: Duration,
 }
 
@@ -64,17 +64,17 @@ impl Pace {
         Pace { slow_after, is_slow: false, unwell: Instant::default(), well_after: WELL_AFTER }
     }
 
-    /// The oldest frame on its way has been so for `flight`. Whether the disk is slow now.
-    fn note(&mut self, now: Instant, flight: Duration) -> bool {
-        let well = now.since(self.unwell);
-        if !self.is_slow && flight >= self.slow_after {
-            let is_again = self.unwell > Instant::default() && well < self.well_after * 10;
-            self.well_after = if is_again { (self.well_after * 2).min(WELL_AFTER_MAX) } else { WELL_AFTER };
+    /// Takes the age of the oldest in-flight journal frame, and returns whether the disk is slow.
+    fn note(&mut self, now: Instant, latency: Duration) -> bool {
+        let healthy_for = now.since(self.unwell);
+        if !self.is_slow && latency >= self.slow_after {
+            let is_relapse = self.unwell > Instant::default() && healthy_for < self.well_after * 10;
+            self.well_after = if is_relapse { (self.well_after * 2).min(WELL_AFTER_MAX) } else { WELL_AFTER };
             self.is_slow = true;
         }
-        if self.is_slow && flight >= WELL_BELOW {
+        if self.is_slow && latency >= WELL_BELOW {
             self.unwell = now;
-        } else if self.is_slow && well >= self.well_after {
+        } else if self.is_slow && healthy_for >= self.well_after {
             self.is_slow = false;
         }
         self.is_slow
@@ -82,12 +82,12 @@ impl Pace {
 }
 
 impl<R: Runtime> Core<R> {
-    /// Tells the other brokers for as long as a core of this one can acknowledge nothing, or is slow to, or it cannot follow the
-    /// metadata. On core 0; it ends only with its job.
+    /// Reports to the other brokers while a core's journal is offline, the disk is slow or full, or the metadata cannot
+    /// be persisted. Runs on core 0 until the task is stopped.
     pub(super) async fn tell_ailments(self: Rc<Self>) {
-        let tell = |is_slow: bool| {
+        let broadcast = |is_slow: bool| {
             for other in self.peers.connected() {
-                // Whoever cannot be reached does not hear it from this one either.
+                // A lost report is repeated with the next check.
                 let _ = self.peers.send(other, Word::Ails { is_slow }.encode());
             }
         };
@@ -95,50 +95,54 @@ impl<R: Runtime> Core<R> {
         let liveness = self.node.settings.liveness;
         let slow_after =
             if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
-        let (mut pace, mut has_said) = (Pace::new(slow_after), false);
+        let (mut detector, mut has_reported) = (Pace::new(slow_after), false);
         loop {
             self.runtime.sleep(SAID_EVERY).await;
-            let is_behind = |since| self.monotonic().since(since) > BEHIND_MAX;
-            let (mut ails, mut flight) = (self.control().behind.get().is_some_and(is_behind), Duration::ZERO);
-            if ails && self.control().leader() == Some(self.node.id) {
-                // Nothing that it decides is decided on the newest metadata, and others have to fence it.
+            let is_stalled = |since| self.monotonic().since(since) > BEHIND_MAX;
+            let (mut has_failed, mut latency) =
+                (self.control().behind.get().is_some_and(is_stalled), Duration::ZERO);
+            if has_failed && self.control().leader() == Some(self.node.id) {
+                // Resign as active controller: this broker's metadata is stale, and its successor must fence it.
                 let _ = self.with_voter(|voter| voter.transfer()).await;
             }
             let mut is_full = false;
             for core in (0..self.node.cores).map(CoreId) {
-                let look = |core: Rc<Self>| async move {
+                let probe = |core: Rc<Self>| async move {
                     (core.shard.is_offline(), core.shard.flight_time(), core.shard.space_level())
                 };
-                let (is_offline, longest, space) = self.call(core, look).await;
-                (ails, flight) = (ails || is_offline, flight.max(longest));
+                let (is_offline, longest, space) = self.call(core, probe).await;
+                (has_failed, latency) = (has_failed || is_offline, latency.max(longest));
                 is_full |= space != SpaceLevel::Plenty;
             }
             if is_full {
                 self.report_full();
             }
-            let was_slow = pace.is_slow;
-            let is_slow = pace.note(self.monotonic(), flight);
+            let was_slow = detector.is_slow;
+            let is_slow = detector.note(self.monotonic(), latency);
             if is_slow && !self.peers.connected().is_empty() {
                 if !was_slow {
-                    tracing::warn!("this broker's disk is slow: others lead its partitions where they can");
+                    tracing::warn!(
+                        "this broker's disk is slow; leadership of its partitions will move to other in-sync replicas where possible"
+                    );
                     self.leave_quorum_to_others();
                 }
                 self.note_slow(self.node.id);
-                tell(true);
+                broadcast(true);
             }
-            if ails {
-                has_said = true;
+            if has_failed {
+                has_reported = true;
                 self.note_ailment(self.node.id, self.node.incarnation);
-                tell(false);
-            } else if has_said && !self.ails(self.node.id) {
-                // It was fenced, and registers again: not while others still go by what it said, for they would fence it once more.
-                has_said = false;
+                broadcast(false);
+            } else if has_reported && !self.ails(self.node.id) {
+                // Register again only now that the failure report has expired, or this broker would be fenced again.
+                has_reported = false;
                 self.followed.notify();
             }
         }
     }
 
-    /// Gives partitions to others that this broker leads and cannot write for two looks in a row. On core 0; it ends only with its job.
+    /// Gives up leadership of partitions that are unwritable in two consecutive checks. Runs on core 0 until the task
+    /// is stopped.
     pub(super) async fn give_up_unwritable(self: Rc<Self>) {
         let mut before: Vec<PartitionKey> = Vec::new();
         loop {
@@ -147,24 +151,27 @@ impl<R: Runtime> Core<R> {
             for core in (0..self.node.cores).map(CoreId) {
                 unwritable.extend(self.call(core, |core| async move { core.shard.unwritable() }).await);
             }
-            let lasting: Vec<PartitionKey> =
+            let persistent: Vec<PartitionKey> =
                 unwritable.iter().copied().filter(|key| before.contains(key)).collect();
             before = unwritable;
             let next = |catalog: &Catalog| {
-                give_up_records(catalog.image(), self.node.id, &lasting, |node| self.is_there(node))
+                give_up_records(catalog.image(), self.node.id, &persistent, |node| self.is_there(node))
             };
             let partitions = next(&self.catalog()).len();
             if partitions == 0 {
                 continue;
             }
             match self.change_here(Cause::Unwritable(self.node.id), |catalog| (next(catalog), ())).await {
-                Ok(()) => tracing::warn!(partitions, "others lead what this broker cannot write"),
-                Err(error) => tracing::warn!(partitions, "nobody else leads what cannot be written: {error}"),
+                Ok(()) => tracing::warn!(partitions, "gave up leadership of unwritable partitions"),
+                Err(error) => tracing::warn!(
+                    partitions,
+                    "failed to give up leadership of unwritable partitions: {error}"
+                ),
             }
         }
     }
 
-    /// What the metadata quorum decides waits for its leader's disk.
+    /// Resigns as active controller, because every metadata change waits for the active controller's disk.
     fn leave_quorum_to_others(self: &Rc<Self>) {
         if self.control().leader() == Some(self.node.id) {
             let core = self.clone();
@@ -174,29 +181,29 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// A broker says that it cannot write.
+    /// Records that a broker reported a failed disk.
     pub(super) fn note_ailment(&self, node: NodeId, incarnation: Uuid) {
         self.control().ailing.borrow_mut().insert(node, (self.monotonic(), incarnation));
     }
 
-    /// Whether a broker has said so a moment ago, in the life that it is in.
+    /// Whether the current incarnation of a broker recently reported a failed disk.
     pub(super) fn ails(&self, node: NodeId) -> bool {
         let catalog = self.catalog();
         let session = catalog.image().session(node).filter(|_| node != self.node.id);
-        let said = self.control().ailing.borrow().get(&node).copied();
-        said.is_some_and(|(said, life)| {
-            self.monotonic().since(said) < OVER_AFTER
-                && session.is_none_or(|session| session.incarnation == life)
+        let reported = self.control().ailing.borrow().get(&node).copied();
+        reported.is_some_and(|(reported, incarnation)| {
+            self.monotonic().since(reported) < OVER_AFTER
+                && session.is_none_or(|session| session.incarnation == incarnation)
         })
     }
 
-    /// A broker says that its disk is slow: all cores are to know, for each leads partitions.
+    /// Records a broker's slow disk on every core, because each core manages the ISRs of its own partitions.
     pub(super) fn note_slow(self: &Rc<Self>, node: NodeId) {
         let until = self.monotonic().after(OVER_AFTER);
         for core in (0..self.node.cores).map(CoreId) {
-            let here = self.clone();
+            let this = self.clone();
             self.runtime.spawn(async move {
-                here.call(core, move |core| async move { core.replicas.note_slow(node, until) }).await;
+                this.call(core, move |core| async move { core.replicas.note_slow(node, until) }).await;
             });
         }
     }
@@ -242,10 +249,10 @@ impl<R: Runtime> Core<R> {
         }
         let disk = if self.is_full(node) { "full" } else { "slow" };
         tracing::warn!(broker = node.0, "moving leadership off a broker with a {disk} disk");
-        let relieved = self
+        let result = self
             .change_here(Cause::Slow(node), |catalog| (relieve_records(catalog.image(), node, &may_lead), ()))
             .await;
-        if let Err(error) = relieved {
+        if let Err(error) = result {
             tracing::warn!(
                 broker = node.0,
                 "failed to move leadership off a broker with a {disk} disk: {error}"
@@ -258,34 +265,37 @@ impl<R: Runtime> Core<R> {
 mod tests {
     use super::*;
 
-    /// Looks twice a second for `seconds`, while frames take so long. Whether the disk is slow then.
-    fn pass(pace: &mut Pace, now: &mut Instant, seconds: u64, flight_ms: u64) -> bool {
-        (0..2 * seconds).fold(pace.is_slow, |_, _| {
+    /// Samples a constant latency twice a second for `seconds`, and returns whether the disk is then slow.
+    fn sample(detector: &mut Pace, now: &mut Instant, seconds: u64, latency_ms: u64) -> bool {
+        (0..2 * seconds).fold(detector.is_slow, |_, _| {
             *now = now.after(SAID_EVERY);
-            pace.note(*now, Duration::from_millis(flight_ms))
+            detector.note(*now, Duration::from_millis(latency_ms))
         })
     }
 
     #[test]
-    fn a_disk_is_slow_at_once_and_well_only_when_it_was_for_a_while() {
-        let (mut pace, mut now) = (Pace::new(SLOW_AFTER), Instant(1));
-        assert!(!pass(&mut pace, &mut now, 60, 1_000), "long, and not too long");
-        assert!(pass(&mut pace, &mut now, 1, 1_500));
-        assert!(pass(&mut pace, &mut now, 60, 600), "it is not well yet");
-        assert!(pass(&mut pace, &mut now, 4, 0));
-        assert!(!pass(&mut pace, &mut now, 2, 0));
+    fn a_slow_disk_is_detected_immediately_and_recovers_after_a_delay() {
+        let (mut detector, mut now) = (Pace::new(SLOW_AFTER), Instant(1));
+        assert!(!sample(&mut detector, &mut now, 60, 1_000), "below the threshold");
+        assert!(sample(&mut detector, &mut now, 1, 1_500));
+        assert!(sample(&mut detector, &mut now, 60, 600), "not recovered yet");
+        assert!(sample(&mut detector, &mut now, 4, 0));
+        assert!(!sample(&mut detector, &mut now, 2, 0));
     }
 
     #[test]
-    fn a_disk_that_is_slow_again_and_again_has_to_be_well_for_longer_each_time() {
-        let (mut pace, mut now) = (Pace::new(SLOW_AFTER), Instant(1));
+    fn the_recovery_period_doubles_with_each_relapse() {
+        let (mut detector, mut now) = (Pace::new(SLOW_AFTER), Instant(1));
         let mut times = Vec::new();
         for _ in 0..9 {
-            assert!(pass(&mut pace, &mut now, 1, 2_000));
-            times.push((1..).take_while(|_| pass(&mut pace, &mut now, 1, 0)).count() + 1);
+            assert!(sample(&mut detector, &mut now, 1, 2_000));
+            times.push((1..).take_while(|_| sample(&mut detector, &mut now, 1, 0)).count() + 1);
         }
         assert_eq!(times, [5, 10, 20, 40, 80, 160, 320, 600, 600]);
-        assert!(!pass(&mut pace, &mut now, 7_000, 0));
-        assert!(pass(&mut pace, &mut now, 1, 2_000) && !pass(&mut pace, &mut now, 6, 0), "that is long ago");
+        assert!(!sample(&mut detector, &mut now, 7_000, 0));
+        assert!(
+            sample(&mut detector, &mut now, 1, 2_000) && !sample(&mut detector, &mut now, 6, 0),
+            "the period resets"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! How far everybody in the quorum is: its leader knows, and any broker can be asked.
+//! Describes the progress of the quorum's voters and observers. Only the active controller tracks it, so other brokers
+//! forward the request.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,42 +11,43 @@ use crate::metadata::VoterSet;
 use crate::node::core::Core;
 use crate::quorum::Role;
 
-/// A leader that does not answer by then is gone, or does not know the question.
+/// A controller that has not responded by then is down, or too old to support the request.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Core<R> {
-    /// The quorum as its leader knows it; `None` where that is out of reach. On core 0.
+    /// Returns the active controller and its view of the quorum, or `None` if it is unreachable. Call it on core 0.
     pub(crate) async fn describe_quorum(self: Rc<Self>) -> Option<(NodeId, Described)> {
         let (control, own) = (self.control(), self.node.id);
         let leader = control.leader()?;
         if leader == own {
             return Some((own, self.described_here()?));
         }
-        let question = control.questions.get() + 1;
-        control.questions.set(question);
-        self.peers.send(leader, Word::Describe { question }.encode()).ok()?;
-        control.described.borrow_mut().insert(question, None);
-        let give_up = self.monotonic().after(ANSWERED_WITHIN);
+        let request_id = control.questions.get() + 1;
+        control.questions.set(request_id);
+        self.peers.send(leader, Word::Describe { question: request_id }.encode()).ok()?;
+        control.described.borrow_mut().insert(request_id, None);
+        let deadline = self.monotonic().after(ANSWERED_WITHIN);
         loop {
-            let news = control.news.wait();
-            let has_come = control.described.borrow().get(&question).is_some_and(Option::is_some);
+            let changed = control.news.wait();
+            let has_response = control.described.borrow().get(&request_id).is_some_and(Option::is_some);
             let now = self.monotonic();
-            if has_come || now >= give_up {
+            if has_response || now >= deadline {
                 break;
             }
-            self.within(give_up.since(now), news).await;
+            self.within(deadline.since(now), changed).await;
         }
-        let described = control.described.borrow_mut().remove(&question).flatten();
-        described.map(|quorum| (leader, quorum))
+        let description = control.described.borrow_mut().remove(&request_id).flatten();
+        description.map(|quorum| (leader, quorum))
     }
 
-    /// The same where this broker leads it.
+    /// Describes the quorum if this broker is the active controller.
     pub(super) fn described_here(&self) -> Option<Described> {
         let (status, voters) = self.control().quorum();
         let status = status.filter(|status| status.role == Role::Leader)?;
-        // Until a change of the voters is over, nothing is decided without those before.
-        let settled = |set: &VoterSet| if set.is_joint() { set.outgoing.clone() } else { set.voters.clone() };
-        let voters = self.catalog().image().voters().map_or(voters, settled).into_iter();
+        // During joint consensus, report the outgoing voters, because every commit still needs their majority.
+        let effective =
+            |set: &VoterSet| if set.is_joint() { set.outgoing.clone() } else { set.voters.clone() };
+        let voters = self.catalog().image().voters().map_or(voters, effective).into_iter();
         let end = |id| status.voters.iter().find(|voter| voter.id == id).map_or(0, |voter| voter.end);
         Some(Described {
             term: status.term,
@@ -55,9 +57,9 @@ impl<R: Runtime> Core<R> {
         })
     }
 
-    pub(super) fn take_description(&self, question: u64, quorum: Described) {
-        if let Some(waits) = self.control().described.borrow_mut().get_mut(&question) {
-            *waits = Some(quorum);
+    pub(super) fn take_description(&self, request_id: u64, quorum: Described) {
+        if let Some(slot) = self.control().described.borrow_mut().get_mut(&request_id) {
+            *slot = Some(quorum);
         }
         self.control().news.notify();
     }

@@ -1,6 +1,6 @@
 //! The active controller elects leaders for leaderless partitions, after querying the logs of their replicas.
 //!
-//! An ordinary failover does not come here: fencing a broker names its successors in the same metadata change.
+//! An ordinary failover needs no such election: the metadata change that fences a broker also names its successors.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,13 +19,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(5);
 
 impl<R: Runtime> Core<R> {
-    /// Runs on core 0 until its job is stopped.
+    /// Runs on core 0 until the task is stopped.
     pub(super) async fn run_elections(self: Rc<Self>) {
         let mut deadlines: BTreeMap<PartitionKey, Instant> = BTreeMap::new();
         // The partitions are scanned again only when the metadata or the set of available brokers changes.
         let mut scanned = None;
         loop {
-            let followed = self.followed.wait();
+            let metadata_applied = self.followed.wait();
             if self.leads_quorum() {
                 let image = self.catalog().image().clone();
                 let brokers = image.brokers().map(|(node, _)| node);
@@ -43,7 +43,7 @@ impl<R: Runtime> Core<R> {
             } else {
                 (deadlines, scanned) = Default::default();
             }
-            self.within(POLL_INTERVAL, followed).await;
+            self.within(POLL_INTERVAL, metadata_applied).await;
         }
     }
 

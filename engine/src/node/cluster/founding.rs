@@ -1,19 +1,22 @@
-//! To which cluster a broker belongs.
+//! Determines at startup whether a broker creates, joins or resumes a cluster.
 //!
-//! | its data directory | its settings | the cluster |
-//! |---|---|---|
-//! | is empty | name no other broker | that of a broker that dials it within [`DISCOVERY_WINDOW`]; otherwise a new one, which others may join |
-//! | is empty | list it and others as initial voters | a new one, once all of them were there; or theirs, if they have one |
-//! | is empty | name only others | that of the first one that answers |
-//! | has metadata | | the one that they are of, and the same part in it |
+//! A broker with stored metadata resumes its previous cluster and role. With an empty data directory, its settings
+//! decide:
+//! - If they name no other broker, it joins the cluster of a broker that connects within [`DISCOVERY_WINDOW`].
+//!   Otherwise it creates a cluster that others can join.
+//! - If they list it among several initial voters, it creates a cluster once it has reached all of them, or joins the
+//!   cluster that they already have.
+//! - If they name only other brokers, it joins the cluster of the first one that responds.
 //!
-//! A voter is a broker with its directory, so that nobody ever counts on a vote that an exchanged disk has forgotten. Brokers that
-//! found a cluster ask each other for theirs, and work out the same quorum, and the cluster's id from it.
+//! A voter is identified by its broker id and directory id, so the quorum never relies on a vote that was lost with a
+//! replaced disk. The initial voters exchange their directory ids, and each derives the same voter set and cluster id
+//! from them.
 //!
-//! Whoever names itself among the founders and has an empty directory founds a cluster with the others, is late to do so, or had another
-//! disk when it did. In the first two cases the others count on its vote, and only the directories of all of them tell: one that
-//! followed without a vote would be a voter who never votes. But nobody counts on a directory that no founder was ever told of. So one
-//! that is new joins the first broker that has a cluster, and waits for no other.
+//! An initial voter with an empty directory may be bootstrapping with the others, finishing the bootstrap late, or
+//! restarting on a replaced disk. In the first two cases the others rely on its vote, so it must not join as an
+//! observer, and it needs all directory ids to tell the cases apart. However, a directory whose id was never sent to a
+//! bootstrapping voter cannot be in the voter set. Its broker joins the first cluster that it finds, without waiting
+//! for the remaining voters.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -36,45 +39,45 @@ use crate::node::peers::post::PeerSetup;
 use crate::node::start::setup::Setup;
 use crate::peer::{Answering, Dialling, Guest, Host, Myself, Refusal, Whom};
 
-/// How long a broker with an empty directory listens before it creates a cluster alone. A running cluster dials a missing member
-/// at least every 3 s.
+/// How long a broker with an empty directory listens before it creates a cluster alone. A running cluster dials a
+/// missing member at least every 3 s.
 const DISCOVERY_WINDOW: Duration = Duration::from_millis(3_200);
 
 /// The cluster that a broker belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
-    /// Its id, where the metadata on the disk do not say it.
+    /// The cluster id to use if the stored metadata has none.
     pub cluster: Uuid,
-    /// The voters of its metadata, as its disk names them; none if it has no vote.
+    /// The stored voter set. It is empty if this broker is an observer.
     pub voters: Vec<ReplicaKey>,
-    /// The life of this broker that begins; nil where it talks to no other.
+    /// The incarnation that is starting. It is nil on a standalone broker.
     pub incarnation: Uuid,
 }
 
-/// Why a broker does not belong to the cluster that its settings name.
+/// The reason that a broker cannot join the cluster in its settings.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum MembershipError {
-    #[error("the metadata: {0}{remedy}", remedy = .0.remedy())]
+    #[error("failed to open the metadata: {0}{remedy}", remedy = .0.remedy())]
     Metadata(#[from] OpenError),
-    #[error("the metadata: {0}")]
+    #[error("failed to access the metadata: {0}")]
     Disk(#[from] DiskError),
     #[error(
-        "the data directory holds a cluster of this broker alone, and clusters are never merged: to keep its data, remove \
-         controller.quorum.voters and controller.quorum.bootstrap.servers here (empty brokers can then join its interbroker.listen); \
-         to join the other brokers, start with an empty directory"
+        "the data directory belongs to a standalone broker, and clusters are never merged: to keep its data, remove \
+         controller.quorum.voters and controller.quorum.bootstrap.servers here (empty brokers can then join its \
+         interbroker.listen); to join the other brokers, start with an empty directory"
     )]
     Alone,
 }
 
 impl Membership {
-    /// A broker that talks to no other.
+    /// The membership of a standalone broker, which has no inter-broker connections.
     #[must_use]
     pub fn alone(setup: &Setup) -> Membership {
         Membership { cluster: setup.cluster, voters: vec![own(setup)], incarnation: Uuid::nil() }
     }
 
-    /// The life that a broker begins with this start.
+    /// The data with which this incarnation registers in the cluster.
     #[must_use]
     pub fn life(&self, setup: &Setup, peers: &PeerSetup) -> Life {
         let (directory, incarnation, cores) = (setup.directory, self.incarnation, setup.cores);
@@ -88,7 +91,7 @@ impl Membership {
         }
     }
 
-    /// Whether it talks to no other broker.
+    /// Whether the broker is standalone.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.incarnation.is_nil()
@@ -100,15 +103,15 @@ fn own(setup: &Setup) -> ReplicaKey {
 }
 
 fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<i32> {
-    let mut numbers: Vec<i32> = nodes.map(|node| node.0).collect();
-    numbers.sort_unstable();
-    numbers
+    let mut ids: Vec<i32> = nodes.map(|node| node.0).collect();
+    ids.sort_unstable();
+    ids
 }
 
-/// Finds the cluster that this broker belongs to. One that founds or joins a cluster waits here for others.
+/// Finds the cluster that this broker belongs to. A broker that creates or joins a cluster waits here for its peers.
 ///
 /// # Errors
-/// See [`MembershipError`]: settings and data directory do not fit each other.
+/// Fails if the metadata is inaccessible, or the settings conflict with the data directory.
 pub async fn find_cluster<R: Runtime, N: Network>(
     runtime: &R,
     disk: &R::Disk,
@@ -120,30 +123,31 @@ pub async fn find_cluster<R: Runtime, N: Network>(
     catch_up_sole_voter(runtime, disk, network, peers, myself(setup, peers)).await?;
     let own = own(setup);
     let named = || numbers(peers.brokers.iter().map(|(node, _)| *node).chain([own.node]));
-    let founds = !other_founders(peers).is_empty();
+    let is_initial_voter = !other_founders(peers).is_empty();
     let knows_others = !peers.brokers.is_empty() || peers.other_bootstrap_servers().next().is_some();
     let joins = knows_others && !peers.names_itself;
     let (cluster, voters) = match belongs(disk).await? {
-        Belongs::Alone if founds || joins => return Err(MembershipError::Alone),
-        // The metadata on the disk say which.
+        Belongs::Alone if is_initial_voter || joins => return Err(MembershipError::Alone),
+        // The stored metadata has the cluster id.
         Belongs::Observes => (Uuid::nil(), Vec::new()),
         Belongs::To(voters) => {
-            let there = numbers(voters.iter().map(|voter| voter.node));
-            if founds && peers.names_itself && there != named() {
+            let stored = numbers(voters.iter().map(|voter| voter.node));
+            if is_initial_voter && peers.names_itself && stored != named() {
                 let named = named();
                 tracing::info!(
-                    voters = ?there,
+                    voters = ?stored,
                     ?named,
-                    "controller.quorum.voters names who founded the cluster: others vote by now"
+                    "the current voters differ from controller.quorum.voters, which lists only the initial voters; no \
+                     action is needed"
                 );
             }
             (if voters == [own] { setup.cluster } else { cluster_of(&voters) }, voters)
         }
-        Belongs::Nowhere if founds => {
-            tracing::info!(brokers = ?named(), "a new cluster: waiting until all of its brokers are there");
-            let found = found(runtime, disk, network, setup, peers).await?;
-            bind(disk, &found.1).await?;
-            found
+        Belongs::Nowhere if is_initial_voter => {
+            tracing::info!(brokers = ?named(), "bootstrapping a new cluster; waiting for all initial voters");
+            let formed = found(runtime, disk, network, setup, peers).await?;
+            bind(disk, &formed.1).await?;
+            formed
         }
         Belongs::Nowhere if joins => {
             let cluster = seek(runtime, network, setup, peers).await;
@@ -157,7 +161,7 @@ pub async fn find_cluster<R: Runtime, N: Network>(
             (existing.unwrap_or(setup.cluster), voters)
         }
         Belongs::Alone => {
-            // From now on others may count on it, and it joins nobody whatever its settings say.
+            // Other brokers may now rely on this voter, so it must never join another cluster, whatever its settings.
             bind(disk, &[own]).await?;
             (setup.cluster, vec![own])
         }
@@ -174,16 +178,16 @@ fn myself(setup: &Setup, peers: &PeerSetup) -> Myself {
 /// The other initial voters, if the settings list this broker as one.
 fn other_founders(peers: &PeerSetup) -> Vec<(Option<NodeId>, &Address)> {
     if peers.names_itself {
-        peers.brokers.iter().map(|(node, at)| (Some(*node), at)).collect()
+        peers.brokers.iter().map(|(node, address)| (Some(*node), address)).collect()
     } else if peers.bootstrap.contains(&peers.address) {
-        peers.other_bootstrap_servers().map(|at| (None, at)).collect()
+        peers.other_bootstrap_servers().map(|address| (None, address)).collect()
     } else {
         Vec::new()
     }
 }
 
-/// Waits for evidence that this broker's cluster already exists, and returns its id. The first broker of a cluster that grew has
-/// no other broker in its settings, so a replaced disk looks like a first start.
+/// Waits for evidence that this broker's cluster already exists, and returns its id. The first broker of a cluster that
+/// grew has no other broker in its settings, so a replaced disk looks like a first start.
 async fn discover<R: Runtime, N: Network>(
     runtime: &R,
     network: &N,
@@ -191,15 +195,15 @@ async fn discover<R: Runtime, N: Network>(
     peers: &PeerSetup,
 ) -> Uuid {
     let (myself, log_limiter) = (myself(setup, peers), LogRateLimiter::default());
-    // A guest without a cluster would count this directory among its initial voters.
-    let screen = async |guest: &Guest| guest.cluster.is_none().then_some(Refusal::Starting);
-    let dialled = async {
+    // A peer without a cluster would count this directory among its initial voters.
+    let screen = async |peer: &Guest| peer.cluster.is_none().then_some(Refusal::Starting);
+    let incoming = async {
         loop {
             let link = network.accept().await;
-            let (answering, own) = (Answering::new(runtime.random_id()), (&myself, &peers.secret));
-            let answer = answer(&link, answering, own, &screen, &log_limiter, runtime.monotonic());
-            let guest = runtime.limited(GREETED_WITHIN, answer).await.flatten();
-            if let Some(Guest { cluster: Some(cluster), wanted_node: Some(_), node, .. }) = guest {
+            let (acceptor, own) = (Answering::new(runtime.random_id()), (&myself, &peers.secret));
+            let handshake = answer(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
+            let peer = runtime.limited(GREETED_WITHIN, handshake).await.flatten();
+            if let Some(Guest { cluster: Some(cluster), wanted_node: Some(_), node, .. }) = peer {
                 tracing::warn!(
                     broker = node.0,
                     "the data directory is empty, but a running cluster expects this broker; rejoining it"
@@ -209,13 +213,13 @@ async fn discover<R: Runtime, N: Network>(
         }
     };
     if peers.other_bootstrap_servers().next().is_none() {
-        return dialled.await;
+        return incoming.await;
     }
-    select(pin!(dialled), pin!(seek(runtime, network, setup, peers))).await.factor_first().0
+    select(pin!(incoming), pin!(seek(runtime, network, setup, peers))).await.factor_first().0
 }
 
-/// Learns the directories of all others, and tells them its own meanwhile: the cluster and its voters, none if they have one
-/// already.
+/// Exchanges directory ids with the other initial voters. Returns the cluster id and the voter set, which is empty if
+/// they have already formed a cluster without this directory.
 async fn found<R: Runtime, N: Network>(
     runtime: &R,
     disk: &R::Disk,
@@ -224,82 +228,83 @@ async fn found<R: Runtime, N: Network>(
     peers: &PeerSetup,
 ) -> Result<(Uuid, Vec<ReplicaKey>), DiskError> {
     let myself = myself(setup, peers);
-    let may_count = Cell::new(is_offered(disk).await?);
-    let asks = async {
+    let may_be_voter = Cell::new(is_offered(disk).await?);
+    let probes = async {
         let all = other_founders(peers).into_iter();
-        let mut left: Vec<_> =
-            all.map(|whom| Box::pin(ask(runtime, network, &myself, peers, whom))).collect();
-        let mut hosts = Vec::new();
-        while !left.is_empty() && (may_count.get() || hosts.iter().all(|host: &Host| host.cluster.is_none()))
+        let mut pending: Vec<_> =
+            all.map(|target| Box::pin(ask(runtime, network, &myself, peers, target))).collect();
+        let mut remotes = Vec::new();
+        while !pending.is_empty()
+            && (may_be_voter.get() || remotes.iter().all(|remote: &Host| remote.cluster.is_none()))
         {
-            let (host, _, rest) = select_all(left).await;
-            hosts.push(host);
-            left = rest;
+            let (remote, _, rest) = select_all(pending).await;
+            remotes.push(remote);
+            pending = rest;
         }
-        hosts
+        remotes
     };
     let log_limiter = LogRateLimiter::default();
-    // Whoever has no cluster may found one with the directory that it is told of now.
-    let screen = async |guest: &Guest| {
-        if guest.cluster.is_some() || may_count.get() {
+    // A peer without a cluster may make this directory a voter, so persist that fact before revealing the id.
+    let screen = async |peer: &Guest| {
+        if peer.cluster.is_some() || may_be_voter.get() {
             return None;
         }
-        may_count.set(true);
+        may_be_voter.set(true);
         let offered = offer(disk).await;
         if let Err(error) = &offered {
-            tracing::error!(%error, "another broker is not answered");
+            tracing::error!(%error, "failed to persist the bootstrap state; refusing the connection from another initial voter");
         }
         offered.is_err().then_some(Refusal::Starting)
     };
-    let answers = async {
+    let accept_loop = async {
         loop {
             let link = network.accept().await;
-            let answering = Answering::new(runtime.random_id());
+            let acceptor = Answering::new(runtime.random_id());
             let own = (&myself, &peers.secret);
-            let answer = answer(&link, answering, own, &screen, &log_limiter, runtime.monotonic());
-            runtime.limited(GREETED_WITHIN, answer).await;
+            let handshake = answer(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
+            runtime.limited(GREETED_WITHIN, handshake).await;
         }
     };
-    let hosts = match select(pin!(asks), pin!(answers)).await {
-        Either::Left((hosts, _)) => hosts,
+    let remotes = match select(pin!(probes), pin!(accept_loop)).await {
+        Either::Left((remotes, _)) => remotes,
         Either::Right((never, _)) => never,
     };
-    let others = hosts.iter().map(|host| ReplicaKey { node: host.node, directory: host.directory });
+    let others = remotes.iter().map(|remote| ReplicaKey { node: remote.node, directory: remote.directory });
     let mut voters: Vec<ReplicaKey> = others.chain([own(setup)]).collect();
     voters.sort_unstable();
     // Bootstrap servers may name one broker twice.
     voters.dedup();
     let cluster = cluster_of(&voters);
-    match hosts.iter().find_map(|host| host.cluster.filter(|other| *other != cluster)) {
-        Some(theirs) => {
+    match remotes.iter().find_map(|remote| remote.cluster.filter(|other| *other != cluster)) {
+        Some(existing) => {
             tracing::warn!(
-                "the other brokers have a cluster already, in which this broker voted with another data directory: it joins \
-                 them without a vote"
+                "the other initial voters already formed a cluster in which this broker had a different data \
+                 directory; joining as an observer"
             );
-            Ok((theirs, Vec::new()))
+            Ok((existing, Vec::new()))
         }
         None => Ok((cluster, voters)),
     }
 }
 
-/// The cluster of the first broker that answers and has one.
+/// Returns the cluster id of the first configured broker that responds with one.
 async fn seek<R: Runtime, N: Network>(runtime: &R, network: &N, setup: &Setup, peers: &PeerSetup) -> Uuid {
     let myself = myself(setup, peers);
-    let named = peers.brokers.iter().map(|(node, at)| (Some(*node), at));
+    let named = peers.brokers.iter().map(|(node, address)| (Some(*node), address));
     let all: Vec<(Option<NodeId>, &Address)> =
-        named.chain(peers.other_bootstrap_servers().map(|at| (None, at))).collect();
-    tracing::info!("a new broker: looking for the cluster that it joins");
+        named.chain(peers.other_bootstrap_servers().map(|address| (None, address))).collect();
+    tracing::info!("the data directory is empty; contacting the configured brokers to join their cluster");
     loop {
-        let asks = all.iter().map(|whom| Box::pin(ask(runtime, network, &myself, peers, *whom)));
-        let (host, _, _) = futures_util::future::select_all(asks).await;
-        if let Some(cluster) = host.cluster {
+        let probes = all.iter().map(|target| Box::pin(ask(runtime, network, &myself, peers, *target)));
+        let (remote, _, _) = futures_util::future::select_all(probes).await;
+        if let Some(cluster) = remote.cluster {
             return cluster;
         }
         runtime.sleep(AGAIN_AFTER).await;
     }
 }
 
-/// Asks another broker who it is, until it answers.
+/// Retries a handshake with another broker until it succeeds, and returns that broker's identity.
 async fn ask<R: Runtime, N: Network>(
     runtime: &R,
     network: &N,
@@ -307,19 +312,19 @@ async fn ask<R: Runtime, N: Network>(
     peers: &PeerSetup,
     (node, address): (Option<NodeId>, &Address),
 ) -> Host {
-    let mut said = None;
+    let mut last_error = None;
     loop {
-        // The connections that count begin with 1.
+        // Connection number 0 marks a probe. Regular connections are numbered from 1.
         let (connection, nonce) = (0, runtime.random_id());
-        let whom = Whom { node, core: CoreId(0) };
-        let dialling = Dialling::new(myself, peers.secret.clone(), CoreId(0), connection, whom, nonce);
-        let greeting = greet(network, address, dialling);
-        match runtime.limited(GREETED_WITHIN, greeting).await.unwrap_or(Err(Away::Late)) {
-            Ok((_, host)) => return host,
-            Err(away) if said.as_ref() != Some(&away) => {
+        let target = Whom { node, core: CoreId(0) };
+        let initiator = Dialling::new(myself, peers.secret.clone(), CoreId(0), connection, target, nonce);
+        let handshake = greet(network, address, initiator);
+        match runtime.limited(GREETED_WITHIN, handshake).await.unwrap_or(Err(Away::Late)) {
+            Ok((_, remote)) => return remote,
+            Err(error) if last_error.as_ref() != Some(&error) => {
                 let broker = node.map(|node| node.0);
-                tracing::info!(broker, %address, "waiting for another broker: {away}");
-                said = Some(away);
+                tracing::info!(broker, %address, "waiting for another broker: {error}");
+                last_error = Some(error);
             }
             Err(_) => {}
         }

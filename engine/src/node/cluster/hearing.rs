@@ -1,5 +1,5 @@
-//! What other voters said waits here for this broker's own, which writes to a disk that may be slow. Whatever else brokers say does not
-//! wait with it.
+//! Queues incoming Raft messages for the voter. The voter may be waiting for a slow disk, which must not delay other
+//! inter-broker messages.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use crate::base::{NodeId, Signal};
 use crate::quorum::Message;
 
-/// Bytes that wait, beyond which no further message comes in: as much again is on its way from each broker.
+/// The queue size at which backpressure starts. Each broker can have as many bytes again in flight.
 const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Messages of the quorum, in the order in which they came.
+/// Incoming Raft messages, in arrival order.
 #[derive(Default)]
 pub(in crate::node) struct Hearing {
     waiting: RefCell<VecDeque<(NodeId, Message, usize)>>,
@@ -19,7 +19,7 @@ pub(in crate::node) struct Hearing {
 }
 
 impl Hearing {
-    /// A broker said something, in so many bytes. Ends once there is room for it.
+    /// Queues a message whose encoded size is `bytes`. Waits while the queue is full.
     pub(super) async fn push(&self, from: NodeId, message: Message, bytes: usize) {
         loop {
             let changed = self.changed.wait();
@@ -33,7 +33,7 @@ impl Hearing {
         self.changed.notify();
     }
 
-    /// The next message, and whose it is.
+    /// Waits for the next message, and returns it with its sender.
     pub(super) async fn next(&self) -> (NodeId, Message) {
         loop {
             let changed = self.changed.wait();

@@ -27,61 +27,62 @@ impl<R: Runtime> Core<R> {
         let local = by_broker.remove(&self.node.id).unwrap_or_default();
         let (control, mut requests) = (self.control(), Vec::new());
         for (node, keys) in by_broker {
-            let question = control.questions.get() + 1;
-            control.questions.set(question);
-            if self.peers.send(node, Word::Reach { question, keys }.encode()).is_ok() {
-                control.log_reports.borrow_mut().insert(question, None);
-                requests.push((question, node));
+            let request_id = control.questions.get() + 1;
+            control.questions.set(request_id);
+            if self.peers.send(node, Word::Reach { question: request_id, keys }.encode()).is_ok() {
+                control.log_reports.borrow_mut().insert(request_id, None);
+                requests.push((request_id, node));
             }
         }
         let local = self.report_logs(local).await;
         let deadline = self.monotonic().after(RESPONSE_TIMEOUT);
         loop {
-            let news = control.news.wait();
-            let waits = requests.iter().any(|(question, _)| control.log_reports.borrow()[question].is_none());
+            let changed = control.news.wait();
+            let is_pending =
+                requests.iter().any(|(request_id, _)| control.log_reports.borrow()[request_id].is_none());
             let now = self.monotonic();
-            if !waits || now >= deadline {
+            if !is_pending || now >= deadline {
                 break;
             }
-            self.within(deadline.since(now), news).await;
+            self.within(deadline.since(now), changed).await;
         }
-        let remote = requests.into_iter().filter_map(|(question, node)| {
-            Some((node, control.log_reports.borrow_mut().remove(&question)??))
+        let remote = requests.into_iter().filter_map(|(request_id, node)| {
+            Some((node, control.log_reports.borrow_mut().remove(&request_id)??))
         });
         let all = remote.chain([(self.node.id, local)]);
         all.flat_map(|(node, reports)| reports.into_iter().map(move |(key, log)| ((key, node), log)))
             .collect()
     }
 
-    pub(super) fn take_log_reports(&self, question: u64, reports: LogReports) {
-        if let Some(response) = self.control().log_reports.borrow_mut().get_mut(&question) {
+    pub(super) fn take_log_reports(&self, request_id: u64, reports: LogReports) {
+        if let Some(response) = self.control().log_reports.borrow_mut().get_mut(&request_id) {
             *response = Some(reports);
         }
         self.control().news.notify();
     }
 
     /// Accepts the response of an older broker, which reports only where its writable logs end.
-    pub(super) fn take_reaches(&self, question: u64, reaches: Reaches) {
+    pub(super) fn take_reaches(&self, request_id: u64, log_ends: Reaches) {
         let (leader_epoch, high_watermark) = (LeaderEpoch(i32::MAX), Offset::ZERO);
-        let reports = reaches.into_iter().map(|(key, (last_epoch, log_end))| {
+        let reports = log_ends.into_iter().map(|(key, (last_epoch, log_end))| {
             (key, LogReport { leader_epoch, last_epoch, log_end, high_watermark, is_writable: true })
         });
-        self.take_log_reports(question, reports.collect());
+        self.take_log_reports(request_id, reports.collect());
     }
 
     pub(super) async fn respond_with_logs(
         self: Rc<Self>,
         to: NodeId,
-        question: u64,
+        request_id: u64,
         keys: Vec<PartitionKey>,
     ) {
         let reports = self.report_logs(keys).await;
         let response = if self.peers.protocol_to((to, CoreId(0))) >= Protocols::REPLICA_RECOVERY {
-            Word::LogReports { question, reports }
+            Word::LogReports { question: request_id, reports }
         } else {
             let writable = reports.into_iter().filter(|(_, log)| log.is_writable);
-            let reaches = writable.map(|(key, log)| (key, (log.last_epoch, log.log_end))).collect();
-            Word::Reaches { question, reaches }
+            let log_ends = writable.map(|(key, log)| (key, (log.last_epoch, log.log_end))).collect();
+            Word::Reaches { question: request_id, reaches: log_ends }
         };
         // The requester times out if the connection is down.
         let _ = self.peers.send(to, response.encode());

@@ -82,14 +82,14 @@ impl<R: Runtime> Core<R> {
     /// Serves a probe connection. Most probes close it right after the handshake, without a request.
     pub(in crate::node) async fn serve_metadata_copy(
         self: &Rc<Self>,
-        guest: &Guest,
+        peer: &Guest,
         link: &impl Link,
     ) -> Option<()> {
         let control = self.control.as_ref()?;
         let request = self.runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
         let mut r = Reader(&request);
         let copy = match r.u8().ok()? {
-            REQUEST => self.metadata_copy(ReplicaKey { node: guest.node, directory: guest.directory }).await,
+            REQUEST => self.metadata_copy(ReplicaKey { node: peer.node, directory: peer.directory }).await,
             REQUEST_NEWER => {
                 let image = control.look(|member| member.certain().clone()).await;
                 if image.position().index <= r.u64().ok()? {
@@ -108,7 +108,7 @@ impl<R: Runtime> Core<R> {
                 send(&[part]).await?;
             }
         } else {
-            let leader = control.leader().filter(|leader| *leader != guest.node)?;
+            let leader = control.leader().filter(|leader| *leader != peer.node)?;
             let address = self.catalog().image().address(leader)?.clone();
             let mut frame = vec![REDIRECT];
             put_string(&mut frame, &address.host);
@@ -126,7 +126,8 @@ impl<R: Runtime> Core<R> {
         let has_only_log = voters.len() == 2 && voters.contains(&requester);
         let mut barrier = None;
         if !has_only_log {
-            // An entry that commits without the requester supersedes every vote and acknowledgement that the requester forgot.
+            // An entry that commits without the requester supersedes every vote and acknowledgement that the requester
+            // forgot.
             let (proposed, settled) = self.with_voter(|voter| voter.propose(&[])).await?;
             self.note_failure(settled);
             let position = proposed.ok()?;

@@ -1,7 +1,7 @@
 //! Replaces corrupt or missing metadata files by a copy from the active controller.
 //!
-//! This happens before the broker boots, because journal recovery drops the partitions that the metadata does not name. The
-//! directory keeps its id, so its replicas and its vote stay valid.
+//! This happens before the broker boots, because journal recovery drops the partitions that the metadata does not name.
+//! The directory keeps its id, so its replicas and its vote stay valid.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -34,7 +34,7 @@ const SOURCES_MAX: usize = 256;
 /// Returns once the metadata files are intact. A broker with corrupt files waits here for the active controller.
 ///
 /// # Errors
-/// The disk's, or corruption on a broker that finds no other broker.
+/// Fails on an I/O error, or if the files are corrupt and no other broker is known.
 pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     runtime: &R,
     disk: &R::Disk,
@@ -97,7 +97,8 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
                 || copy.voters.contains(&own)
                 || copy.image.session(own.node).is_some_and(|session| session.directory == own.directory)
         };
-        // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial voter.
+        // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
+        // voter.
         let myself = Myself { cluster, ..self.myself };
         let mut reported = self.runtime.monotonic();
         loop {
@@ -139,11 +140,11 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
     }
 
     async fn request(&self, myself: &Myself, address: &Address) -> Option<CopyResponse> {
-        let (whom, secret) = (Whom { node: None, core: CoreId(0) }, self.peers.secret.clone());
-        let dialling = Dialling::new(myself, secret, CoreId(0), 0, whom, self.runtime.random_id());
-        let (link, host) =
-            self.runtime.limited(GREETED_WITHIN, greet(self.network, address, dialling)).await?.ok()?;
-        if host.protocol < Protocols::REPLICA_RECOVERY {
+        let (target, secret) = (Whom { node: None, core: CoreId(0) }, self.peers.secret.clone());
+        let initiator = Dialling::new(myself, secret, CoreId(0), 0, target, self.runtime.random_id());
+        let (link, remote) =
+            self.runtime.limited(GREETED_WITHIN, greet(self.network, address, initiator)).await?.ok()?;
+        if remote.protocol < Protocols::REPLICA_RECOVERY {
             return None;
         }
         request_copy(self.runtime, &link).await
@@ -162,11 +163,12 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         loop {
             let link = self.network.accept().await;
             let announced = async {
-                // A broker without a cluster would take this directory for an empty one, and found a new cluster with it.
-                let screen = async |guest: &Guest| guest.cluster.is_none().then_some(Refusal::Starting);
-                let (answering, own) =
+                // A broker without a cluster would take this directory for an empty one, and found a new cluster with
+                // it.
+                let screen = async |peer: &Guest| peer.cluster.is_none().then_some(Refusal::Starting);
+                let (acceptor, own) =
                     (Answering::new(self.runtime.random_id()), (&self.myself, &self.peers.secret));
-                answer(&link, answering, own, screen, &log_limiter, self.runtime.monotonic()).await?;
+                answer(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic()).await?;
                 loop {
                     if let Frame::Part { bytes, .. } = Frame::decode(&link.receive(BLOCK).await.ok()?).ok()? {
                         return Word::decode(&Bytes::copy_from_slice(bytes)).ok();

@@ -1,31 +1,31 @@
-//! Several brokers are one cluster: core 0 of each speaks for it in the metadata quorum.
+//! Cluster membership and control. Core 0 of each broker represents it in the metadata quorum.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `founding` | which brokers a new quorum consists of |
-//! | `word` | what core 0 of one broker says to that of another, and its bytes |
-//! | `voice` | gives the voter time and messages, and tells every core what is committed |
-//! | `hearing` | what other voters say waits for this one, and nothing else with it |
-//! | `observe` | a broker without a vote follows what is committed |
-//! | `reconnects` | a voter fetches committed metadata once over each new connection |
-//! | `metadata_repair`, `metadata_copy` | corrupt metadata files are replaced by a copy from the active controller |
-//! | `rollback`, `rollback_evidence` | peers prove that a directory was rolled back; a broker with diverged metadata keeps its data |
-//! | `sole_voter` | the only voter checks that no other broker has later metadata before it leads |
-//! | `news` | what such a broker is told, once for all that ask |
-//! | `voters` | who votes: the quorum's leader gives votes to brokers that are there, and takes them from those that are gone |
-//! | `describe` | how far everybody in the quorum is |
-//! | `propose` | a change reaches the log, whichever broker leads the quorum |
-//! | `changed` | each change of a leader or of in-sync replicas is logged with its cause |
-//! | `presence` | this broker is registered; the quorum's leader sees who is out of reach |
-//! | `elections` | when leaderless partitions get a leader |
-//! | `log_query`, `log_report` | how replicas report their logs for an election |
-//! | `upgrade` | when the metadata version rises |
-//! | `unclean` | a replica that is not in sync leads where nobody else can, if that is allowed or asked for |
-//! | `unflushed` | when a topic that was relaxed counts as durable on this broker |
-//! | `reachability` | a broker notices that the voters cannot connect to it |
-//! | `ailing` | a broker that cannot write says so |
+//! | `bootstrap` | creating or joining a cluster at startup |
+//! | `rpc_message`, `rpc_codec` | inter-broker messages and their encoding |
+//! | `raft_driver` | driving the voter, publishing committed metadata and dispatching messages |
+//! | `raft_inbox` | the queue of incoming Raft messages |
+//! | `observe` | fetching committed metadata as an observer, and serving such fetches |
+//! | `reconnects` | a voter's metadata fetch over each new connection |
+//! | `metadata_repair`, `metadata_copy` | replacing corrupt metadata files with a copy from the active controller |
+//! | `rollback`, `rollback_evidence` | detecting a rolled-back directory; preserving the data of a diverged broker |
+//! | `sole_voter` | checking that no broker has later metadata than the only voter |
+//! | `metadata_response` | encoding metadata fetch responses from shared buffers |
+//! | `voters` | adding and replacing voters |
+//! | `describe` | reporting the progress of voters and observers |
+//! | `propose` | proposing a metadata change to the active controller |
+//! | `change_log` | logging leader and ISR changes with their cause |
+//! | `liveness` | broker registration, fencing and preferred leader election |
+//! | `elections` | electing leaders for leaderless partitions |
+//! | `log_query`, `log_report` | querying replica logs before an election |
+//! | `upgrade` | raising the metadata version |
+//! | `unclean` | unclean leader election |
+//! | `unflushed` | tracking topics that may have unflushed acknowledged records |
+//! | `reachability` | detecting that the voters cannot connect to this broker |
+//! | `disk_health` | reporting a failed, slow or full disk |
 //!
-//! A broker that is alone is a quorum of one, and goes through the same files but for the jobs.
+//! A standalone broker is a quorum of one. It uses the same code, but does not start the background tasks.
 
 mod ailing;
 pub(in crate::node) mod changed;
@@ -45,6 +45,7 @@ mod reachability;
 mod reconnects;
 mod rollback;
 pub(in crate::node) mod rollback_evidence;
+mod rpc_codec;
 mod sole_voter;
 mod unclean;
 mod unflushed;

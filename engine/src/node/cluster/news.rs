@@ -1,5 +1,5 @@
-//! Committed metadata on their way to brokers without a vote. A hundred of them ask for the same at once, so what is large leaves
-//! from where it lies, and a snapshot is made once for all.
+//! Encodes responses to metadata fetches. A hundred observers may fetch the same data at once, so large entries are
+//! sent without copying and one snapshot is shared by all responses.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,21 +14,21 @@ use crate::metadata::{Image, Position};
 use crate::peer::{Message, Pieces};
 use crate::quorum::Committed;
 
-/// The kind of this [word](super::word).
+/// The [message kind](super::rpc_message) of a metadata fetch response.
 pub(super) const NEWS: u8 = 11;
 
-/// On the way, nobody.
+/// The encoded leader id when no active controller is known.
 pub(super) const NO_LEADER: i32 = -1;
 
-/// Less than so many bytes are copied: a part of a message has a few pieces at most.
+/// Smaller buffers are copied, so that each part of a message consists of only a few slices.
 const SHARED_BYTES_MIN: usize = 64 * 1024;
 
-/// The bytes of the word.
+/// An encoded metadata fetch response, as a sequence of buffers.
 pub(super) struct Written(Vec<Bytes>);
 
 impl Written {
     pub(super) fn new(
-        question: u64,
+        request_id: u64,
         leader: Option<NodeId>,
         voters: &[NodeId],
         committed: &Committed,
@@ -38,7 +38,7 @@ impl Written {
             ..SHARED_BYTES_MIN => out.extend_from_slice(bytes),
             _ => pieces.extend([std::mem::take(out).into(), bytes.clone()]),
         };
-        out.extend_from_slice(&question.to_be_bytes());
+        out.extend_from_slice(&request_id.to_be_bytes());
         out.extend_from_slice(&leader.map_or(NO_LEADER, |leader| leader.0).to_be_bytes());
         put_list(&mut out, voters, |out, voter| out.extend_from_slice(&voter.0.to_be_bytes()));
         match committed {
@@ -76,19 +76,20 @@ impl Pieces for Written {
     }
 }
 
-/// The snapshot that is on its way to somebody, and the last entry that it holds.
+/// Caches the snapshot that is being sent to observers, with the position of its last entry.
 #[derive(Default)]
 pub(in crate::node) struct SharedSnapshot(RefCell<Option<(Position, Bytes)>>);
 
 impl SharedSnapshot {
-    /// One for who knows everything up to there. It need not be the newest: what follows is told as entries.
+    /// Returns a snapshot that extends beyond `after`. It need not be the latest, because the observer fetches the
+    /// remaining entries next.
     pub(super) fn beyond(&self, after: Position, image: &Image) -> Bytes {
-        let mut kept = self.0.borrow_mut();
-        kept.take_if(|(last, _)| last.index <= after.index);
-        kept.get_or_insert_with(|| (image.position(), encode_snapshot(image).into())).1.clone()
+        let mut cached = self.0.borrow_mut();
+        cached.take_if(|(last, _)| last.index <= after.index);
+        cached.get_or_insert_with(|| (image.position(), encode_snapshot(image).into())).1.clone()
     }
 
-    /// Gives its memory back once it has left for everybody.
+    /// Frees the snapshot once no response references it.
     pub(super) fn forget_if_sent(&self) {
         self.0.borrow_mut().take_if(|(_, bytes)| bytes.is_unique());
     }
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn large_entries_leave_from_where_they_lie_and_read_back_among_small_ones() {
+    fn large_entries_are_not_copied_and_round_trip() {
         let entry = |(index, bytes)| EncodedEntry { position: at(index), records: vec![7; bytes].into() };
         let entries = [(1, 10), (2, SHARED_BYTES_MIN), (3, 10), (4, 1 << 20)].map(entry);
         let committed = Committed::Entries(entries.to_vec());
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_made_once_while_it_is_on_its_way_and_anew_for_who_has_it() {
+    fn a_snapshot_is_shared_until_an_observer_needs_a_newer_one() {
         let (shared, mut image) = (SharedSnapshot::default(), Image::default());
         image.advance(at(5));
         let first = shared.beyond(at(0), &image);

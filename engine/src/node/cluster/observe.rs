@@ -1,9 +1,9 @@
-//! A broker without a vote follows the metadata, and so does a voter that hears no leader: it may have lost its vote, or its leader may
-//! not know that it has one. It does it so: it asks another broker what was committed behind what it knows, and that one
-//! answers once there is something, or after a while.
+//! Replicates committed metadata by long polling. Observers always fetch this way. So does a voter without a leader,
+//! because it may have been removed from the voter set, or the leader may not know that it was added.
 //!
-//! Any broker can answer, as all of them tell the same. Who leads the quorum knows it first, so that one is asked while it answers;
-//! else one after the other, each once: two that follow each other would learn nothing.
+//! Any broker can serve a fetch, since committed metadata is the same everywhere. The active controller is preferred
+//! because it learns of commits first. Without it, the fetcher rotates through all brokers, as two observers that only
+//! fetched from each other would make no progress.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,35 +20,35 @@ use crate::node::control::{Asked, News};
 use crate::node::core::Core;
 use crate::quorum::{Committed, ELECTION_MAX, Member, NotTaken};
 
-/// Who is asked answers after so long, also that there is nothing new.
+/// How long a fetch waits for new metadata before it gets an empty response.
 const ANSWERED_AFTER: Duration = Duration::from_millis(500);
 
-/// Who has not answered by then is gone, or cannot reach this broker.
+/// A broker that has not responded by then is down, or cannot reach this broker.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
-/// A voter that hears no leader for so long asks others what is committed.
+/// A voter starts fetching after this long without a leader.
 const LEADERLESS_MAX: Duration = ELECTION_MAX.saturating_mul(2);
 
 /// How often a broker logs that the quorum has no leader.
 const LEADERLESS_REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How long it waits for a connection.
+/// The pause between attempts while there is no connection.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// An observer that has not asked for so long is not told of any more.
+/// An observer that has not fetched for this long is omitted from quorum descriptions.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 
 impl<R: Runtime> Core<R> {
-    /// Asks for what is committed, again and again. It ends only with its job.
+    /// Fetches committed metadata from other brokers until the task is stopped.
     pub(super) async fn follow_quorum(self: Rc<Self>) {
         let (control, mut last) = (self.control(), None);
-        let mut led = self.monotonic();
-        let (mut reconnects, mut reported) = (Reconnects::default(), led);
+        let mut leader_seen_at = self.monotonic();
+        let (mut reconnects, mut reported) = (Reconnects::default(), leader_seen_at);
         loop {
             let now = self.monotonic();
             if control.leader().is_some() {
-                led = now;
-            } else if now.since(led.max(reported)) >= LEADERLESS_REPORT_INTERVAL {
+                leader_seen_at = now;
+            } else if now.since(leader_seen_at.max(reported)) >= LEADERLESS_REPORT_INTERVAL {
                 reported = now;
                 self.report_no_quorum();
             }
@@ -57,7 +57,7 @@ impl<R: Runtime> Core<R> {
                 let numbered = |node| (node, self.peers.connection((node, CoreId(0))));
                 reconnected =
                     reconnects.next(self.peers.connected().into_iter().map(numbered), &control.voting());
-                if reconnected.is_none() && now.since(led) < LEADERLESS_MAX {
+                if reconnected.is_none() && now.since(leader_seen_at) < LEADERLESS_MAX {
                     self.runtime.sleep(ANSWERED_AFTER).await;
                     continue;
                 }
@@ -67,18 +67,18 @@ impl<R: Runtime> Core<R> {
                 continue;
             };
             last = Some(source);
-            let question = control.questions.get() + 1;
-            control.questions.set(question);
-            control.told.replace((question, None));
+            let request_id = control.questions.get() + 1;
+            control.questions.set(request_id);
+            control.told.replace((request_id, None));
             let after = control.look(|member| member.certain().position()).await;
-            if self.peers.send(source, Word::Follow { question, after }.encode()).is_err() {
+            if self.peers.send(source, Word::Follow { question: request_id, after }.encode()).is_err() {
                 self.runtime.sleep(LOOK_EVERY).await;
                 continue;
             }
             match self.until_told(self.monotonic().after(ANSWERED_WITHIN)).await {
-                Some(news) => {
+                Some(response) => {
                     reconnects.complete(source);
-                    self.take_committed(source, news).await;
+                    self.take_committed(source, response).await;
                 }
                 None if control.led_by.get() == Some(source) => control.led_by.set(None),
                 None => {}
@@ -93,7 +93,7 @@ impl<R: Runtime> Core<R> {
         tracing::error!(?voters, ?connected, "the metadata quorum has no leader: {remedy}");
     }
 
-    /// Whom to ask next: the quorum's leader, or the next one behind the last.
+    /// The broker to fetch from next: the active controller, or else the connected broker after `last`.
     fn source(&self, last: Option<NodeId>) -> Option<NodeId> {
         let connected = self.peers.connected();
         let leader = self
@@ -105,31 +105,31 @@ impl<R: Runtime> Core<R> {
         leader.or_else(next).or(connected.first().copied())
     }
 
-    async fn until_told(&self, give_up: Instant) -> Option<News> {
+    async fn until_told(&self, deadline: Instant) -> Option<News> {
         let control = self.control();
         loop {
-            let news = control.news.wait();
-            let told = control.told.borrow_mut().1.take();
+            let changed = control.news.wait();
+            let response = control.told.borrow_mut().1.take();
             let now = self.monotonic();
-            if told.is_some() || now >= give_up {
-                return told;
+            if response.is_some() || now >= deadline {
+                return response;
             }
-            self.within(give_up.since(now), news).await;
+            self.within(deadline.since(now), changed).await;
         }
     }
 
-    /// An answer comes.
-    pub(super) fn take_news(&self, question: u64, news: News) {
-        let mut told = self.control().told.borrow_mut();
-        if told.0 == question {
-            told.1 = Some(news);
+    /// Passes a fetch response to the fetching task. A response to an earlier request is dropped.
+    pub(super) fn take_news(&self, request_id: u64, response: News) {
+        let mut pending = self.control().told.borrow_mut();
+        if pending.0 == request_id {
+            pending.1 = Some(response);
         }
-        drop(told);
+        drop(pending);
         self.control().news.notify();
     }
 
-    async fn take_committed(self: &Rc<Self>, from: NodeId, news: News) {
-        if let Committed::All(bytes) = &news.committed
+    async fn take_committed(self: &Rc<Self>, from: NodeId, response: News) {
+        if let Committed::All(bytes) = &response.committed
             && !accepts_snapshot(self, || decode_snapshot(bytes).ok().map(|image| image.position()))
         {
             self.runtime.sleep(ANSWERED_AFTER).await;
@@ -137,68 +137,71 @@ impl<R: Runtime> Core<R> {
         }
         let control = self.control();
         let mut member = control.take().await;
-        let taken = match &mut member {
+        let applied = match &mut member {
             Member::Voter(voter) => {
-                let taken = voter.learn(news.committed).await;
+                let applied = voter.learn(response.committed).await;
                 let settled = self.settle_voter(voter).await;
-                if settled.is_ok() && matches!(taken, Ok(()) | Err(NotTaken::Gap { .. })) {
+                if settled.is_ok() && matches!(applied, Ok(()) | Err(NotTaken::Gap { .. })) {
                     control.election_gate.borrow_mut().note_fetched(from);
                 }
                 self.note_failure(settled);
-                // Its own leader may have been first to tell it.
-                taken.or_else(|error| if matches!(error, NotTaken::Gap { .. }) { Ok(()) } else { Err(error) })
+                // A gap is harmless here: the Raft leader may have delivered the entries first.
+                applied
+                    .or_else(|error| if matches!(error, NotTaken::Gap { .. }) { Ok(()) } else { Err(error) })
             }
             Member::Observer(observer) => {
-                let taken = observer.take(news.committed).await;
-                // It would never hear that it leads something.
-                let since = taken.is_err().then(|| control.behind.get().unwrap_or_else(|| self.monotonic()));
+                let applied = observer.take(response.committed).await;
+                // Track the stall, because a broker that cannot persist metadata never learns of new leaderships.
+                let since =
+                    applied.is_err().then(|| control.behind.get().unwrap_or_else(|| self.monotonic()));
                 control.behind.set(since);
-                control.led_by.set(news.leader.filter(|leader| *leader != self.node.id));
-                control.told_voters.replace(news.voters);
-                taken
+                control.led_by.set(response.leader.filter(|leader| *leader != self.node.id));
+                control.told_voters.replace(response.voters);
+                applied
             }
         };
         self.give_back(member).await;
-        if let Err(error) = taken {
+        if let Err(error) = applied {
             if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
-                tracing::error!(suppressed, broker = from.0, %error, "changes of the cluster were not taken");
+                tracing::error!(suppressed, broker = from.0, %error, "failed to apply metadata fetched from another broker; retrying");
             }
             self.runtime.sleep(ANSWERED_AFTER).await;
         }
     }
 
-    /// Another broker asks what was committed behind that.
-    pub(super) async fn tell_committed(self: Rc<Self>, to: NodeId, question: u64, after: Position) {
+    /// Serves another broker's fetch of the metadata committed after position `after`.
+    pub(super) async fn tell_committed(self: Rc<Self>, to: NodeId, request_id: u64, after: Position) {
         let (control, now) = (self.control(), self.monotonic());
         control.observers.borrow_mut().insert(to, Asked { end: after.index, at: now });
-        let (leader, give_up) = (control.leader(), now.after(ANSWERED_AFTER));
-        while control.known.get() <= after.index && control.leader() == leader && self.monotonic() < give_up {
-            let news = control.news.wait();
-            self.within(give_up.since(self.monotonic()), news).await;
+        let (leader, deadline) = (control.leader(), now.after(ANSWERED_AFTER));
+        while control.known.get() <= after.index && control.leader() == leader && self.monotonic() < deadline
+        {
+            let changed = control.news.wait();
+            self.within(deadline.since(self.monotonic()), changed).await;
         }
         if control.look(|member| member.contradicts(after)).await {
             // A snapshot would silently replace the entries that the requester has committed.
             return notify_diverged(&self, to, after.index);
         }
-        let lacking = |member: &Member<R::Disk>| match member.behind(after) {
+        let missing = |member: &Member<R::Disk>| match member.behind(after) {
             Some(entries) => Committed::Entries(entries),
             None => Committed::All(control.snapshot.beyond(after, member.certain())),
         };
-        let committed = control.look(lacking).await;
-        let news = Written::new(question, control.leader(), &control.voting(), &committed).message();
-        // One that has only just come is being dialled. Who hears nothing asks somebody else.
-        let give_up = self.monotonic().after(ANSWERED_AFTER);
-        while self.peers.send_to((to, CoreId(0)), news.clone()).is_err() && self.monotonic() < give_up {
+        let committed = control.look(missing).await;
+        let response = Written::new(request_id, control.leader(), &control.voting(), &committed).message();
+        // The connection to a new broker may not be open yet. If this times out, that broker fetches elsewhere.
+        let deadline = self.monotonic().after(ANSWERED_AFTER);
+        while self.peers.send_to((to, CoreId(0)), response.clone()).is_err() && self.monotonic() < deadline {
             self.runtime.sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Who follows the quorum without a vote and asked this broker lately, with the index up to which it has everything.
+    /// The observers that recently fetched from this broker, each with its last metadata index.
     pub(crate) fn observers(&self) -> Vec<(NodeId, u64)> {
         let (now, voting) = (self.monotonic(), self.control().voting());
         let mut observers = self.control().observers.borrow_mut();
-        observers.retain(|node, asked| now.since(asked.at) < FORGOTTEN_AFTER && !voting.contains(node));
-        observers.iter().map(|(node, asked)| (*node, asked.end)).collect()
+        observers.retain(|node, progress| now.since(progress.at) < FORGOTTEN_AFTER && !voting.contains(node));
+        observers.iter().map(|(node, progress)| (*node, progress.end)).collect()
     }
 }
 

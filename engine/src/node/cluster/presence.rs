@@ -1,16 +1,16 @@
-//! Who is there: this broker keeps itself registered, and the quorum's leader fences who is out of reach.
+//! Broker liveness: each broker keeps itself registered, and the active controller fences unreachable brokers.
 //!
-//! | event | noticed by | fenced after |
+//! | event | detection | fenced after |
 //! |---|---|---|
-//! | a process is killed | its connections end, and none comes again | `broker.session.timeout.ms` |
-//! | a machine or a network is gone, a process stands still | its connections fall silent, in either direction | 2 s more |
-//! | a disk fails, or hangs for 30 s | the broker [says so](super::ailing), or a core of it | [`FAILED_DISK_GRACE`] |
-//! | a broker stops | it says so | at once |
+//! | process killed | its connections close and are not reopened | `broker.session.timeout.ms` |
+//! | host or network failure, frozen process | a connection times out in either direction | 2 s more |
+//! | disk fails or hangs for 30 s, on any core | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
+//! | controlled shutdown | the broker fences itself | immediately |
 //!
-//! A partition without a leader gets one by an [election](super::elections). One whose leader's disk is slow is
-//! [given to others](super::ailing) that can lead it.
+//! A leaderless partition gets a leader by [election](super::elections). Leadership also [moves
+//! off](super::disk_health) a broker with a slow disk.
 //!
-//! Who is there again for a while leads what it is the preferred leader of.
+//! A broker that has been stable for a while regains its preferred leaderships.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,47 +37,49 @@ use crate::node::core::Core;
 /// A broker that reports a failed disk for this long is fenced, whatever its session timeout.
 const FAILED_DISK_GRACE: Duration = Duration::from_millis(500);
 
-/// How often the quorum's leader looks.
+/// How often the active controller checks broker liveness.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// So long a broker has to be there before it leads again what it is the preferred leader of. One that comes and goes would hold up
-/// producers each time.
+/// How long a broker must be healthy before it regains its preferred leaderships. Without this delay, a flapping broker
+/// would stall producers repeatedly.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 
-/// Brokers whose disks are slow from the same moment on say so within this time: none of them is relieved by another.
+/// Brokers whose disks turn slow at the same moment all report it within this time. Waiting for it avoids moving
+/// leadership from one slow broker to another.
 const SLOW_TOGETHER: Duration = SAID_EVERY.saturating_add(LOOK_EVERY.saturating_mul(2));
 
-/// How often partitions are given back.
+/// The interval between preferred leader elections.
 const PREFER_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a broker that could not be registered waits before it tries again.
+/// The pause after a failed registration.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a broker that stops tries to say so.
+/// The time limit for a controlled shutdown.
 const SAID_WITHIN: Duration = Duration::from_secs(2);
 
 impl<R: Runtime> Core<R> {
-    /// Starts this core's part in the cluster, beside its connections. [`Core::end`] takes it back.
+    /// Starts this core's replication tasks and, on core 0, the quorum tasks. Connections are started separately. Pass
+    /// the returned tasks to [`Core::shut_down`].
     #[must_use]
-    pub fn start_cluster(self: &Rc<Self>, life: Life) -> Vec<R::Job> {
-        let mut jobs = vec![
+    pub fn start_cluster(self: &Rc<Self>, registration: Life) -> Vec<R::Job> {
+        let mut tasks = vec![
             self.runtime.start(self.clone().hear_brokers()),
             self.runtime.start(self.clone().copy_ahead()),
             self.runtime.start(self.clone().tend_followers()),
             self.runtime.start(self.clone().mend_damage()),
-            self.runtime.start(self.clone().resolve_quarantine(life.session)),
+            self.runtime.start(self.clone().resolve_quarantine(registration.session)),
             self.runtime.start(self.clone().remove_left_replicas()),
         ];
         if self.id == CoreId(0) {
-            jobs.extend(self.start_quorum(life));
+            tasks.extend(self.start_quorum(registration));
         }
-        jobs
+        tasks
     }
 
-    fn start_quorum(self: &Rc<Self>, life: Life) -> Vec<R::Job> {
-        let _ = self.peers.greeting.set(Word::Here(life.address.clone()).encode());
+    fn start_quorum(self: &Rc<Self>, registration: Life) -> Vec<R::Job> {
+        let _ = self.peers.greeting.set(Word::Here(registration.address.clone()).encode());
         load_progress(self);
-        let (core, session) = (self.clone(), life.session);
+        let (core, session) = (self.clone(), registration.session);
         vec![
             self.runtime.start(async move {
                 core.until_registered(&session).await;
@@ -89,7 +91,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.clone().keep_time()),
             self.runtime.start(self.clone().follow_quorum()),
             self.runtime.start(self.clone().tend_voters()),
-            self.runtime.start(self.clone().keep_registered(life, self.catalog())),
+            self.runtime.start(self.clone().keep_registered(registration, self.catalog())),
             self.runtime.start(self.clone().run_elections()),
             self.runtime.start(self.clone().upgrade_metadata()),
             self.runtime.start(self.clone().watch_brokers()),
@@ -101,46 +103,46 @@ impl<R: Runtime> Core<R> {
         ]
     }
 
-    /// Waits until the cluster knows that this broker is there. From then on clients may come.
+    /// Waits until the metadata contains this broker's session. The broker can then serve clients.
     pub async fn until_registered(&self, session: &BrokerSession) {
         loop {
-            let followed = self.followed.wait();
+            let metadata_applied = self.followed.wait();
             if self.catalog().image().session(self.node.id) == Some(session) {
                 return;
             }
-            followed.await;
+            metadata_applied.await;
         }
     }
 
-    /// Before this broker stops: others lead what it leads, where they can. On core 0.
+    /// Runs a controlled shutdown: moves this broker's leaderships to other replicas where possible. Call it on core 0.
     pub async fn leave_cluster(self: &Rc<Self>) {
         let has_others = self.catalog().image().sessions().len() > 1;
         let Some(control) = self.control.as_ref().filter(|_| has_others) else { return };
         control.leaves.set(true);
         let core = self.clone();
-        // It goes on by itself where that takes too long: nobody may take the voter from it.
-        let left = Rc::new((Cell::new(false), Signal::new()));
-        let told = left.clone();
+        // The work may hold the voter and cannot be cancelled, so it runs in a task that can outlive the timeout.
+        let done = Rc::new((Cell::new(false), Signal::new()));
+        let shared = done.clone();
         self.runtime.spawn(async move {
             if let Some(incarnation) = core.catalog().image().session(core.node.id).map(|s| s.incarnation) {
                 core.fence(core.node.id, incarnation).await;
             }
             let _ = core.with_voter(|voter| voter.transfer()).await;
             flush_progress(&core).await;
-            told.0.set(true);
-            told.1.notify();
+            shared.0.set(true);
+            shared.1.notify();
         });
-        let give_up = self.monotonic().after(SAID_WITHIN);
-        while !left.0.get() && self.monotonic() < give_up {
-            self.within(give_up.since(self.monotonic()), left.1.wait()).await;
+        let deadline = self.monotonic().after(SAID_WITHIN);
+        while !done.0.get() && self.monotonic() < deadline {
+            self.within(deadline.since(self.monotonic()), done.1.wait()).await;
         }
     }
 
-    /// Registers this broker, and again whenever it was fenced. It ends only with its job.
+    /// Registers this broker at startup and whenever it has been fenced, until the task is stopped.
     ///
     /// `stored` is the metadata that the data directory held at startup.
-    async fn keep_registered(self: Rc<Self>, life: Life, stored: Rc<Catalog>) {
-        let lacking = self.lacking().await;
+    async fn keep_registered(self: Rc<Self>, registration: Life, stored: Rc<Catalog>) {
+        let incomplete = self.lacking().await;
         let mut quarantined = Vec::new();
         for core in (0..self.node.cores).map(CoreId) {
             quarantined
@@ -151,12 +153,12 @@ impl<R: Runtime> Core<R> {
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
         was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
-        let mut said = None;
+        let mut last_error = None;
         loop {
-            let followed = self.followed.wait();
+            let metadata_applied = self.followed.wait();
             let next = |catalog: &Catalog| {
-                if catalog.image().incarnation(life.node) != Some(life.session.incarnation) {
-                    let offline = quarantine_records(catalog.image(), life.node, &quarantined);
+                if catalog.image().incarnation(registration.node) != Some(registration.session.incarnation) {
+                    let offline = quarantine_records(catalog.image(), registration.node, &quarantined);
                     if !offline.is_empty() {
                         return offline;
                     }
@@ -165,123 +167,131 @@ impl<R: Runtime> Core<R> {
                     was_relaxed.contains(&id)
                         || catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed())
                 };
-                let registered = catalog.image().incarnation(life.node);
+                let registered = catalog.image().incarnation(registration.node);
                 let is_rolled_back = self.control().rollback.is_rolled_back(&self.node.starts, registered)
                     && !planted(Bug::TrustRestartedReplica);
-                let may_lack = |key: PartitionKey| {
-                    is_rolled_back || lacking.contains(&key) || life.unclean && is_relaxed(key.topic)
+                let may_be_incomplete = |key: PartitionKey| {
+                    is_rolled_back
+                        || incomplete.contains(&key)
+                        || registration.unclean && is_relaxed(key.topic)
                 };
-                register_records(catalog.image(), &life, may_lack, |node| self.is_there(node))
+                register_records(catalog.image(), &registration, may_be_incomplete, |node| {
+                    self.is_there(node)
+                })
             };
-            let has_begun = next(&self.catalog()).is_empty();
-            if has_begun || self.control().leaves.get() || self.ails(self.node.id) {
-                followed.await;
+            let is_registered = next(&self.catalog()).is_empty();
+            if is_registered || self.control().leaves.get() || self.ails(self.node.id) {
+                metadata_applied.await;
                 continue;
             }
             let registered =
-                self.change_here(Cause::Registers(life.node), |catalog| (next(catalog), ())).await;
+                self.change_here(Cause::Registers(registration.node), |catalog| (next(catalog), ())).await;
             if let Err(error) = registered {
-                // Once for each cause: it may last for days.
-                if said.as_ref() != Some(&error) {
-                    tracing::warn!("this broker is not registered with its cluster: {error}");
-                    said = Some(error);
+                // Log only when the cause changes, because an outage can last for days.
+                if last_error.as_ref() != Some(&error) {
+                    tracing::warn!("failed to register this broker with the cluster, retrying: {error}");
+                    last_error = Some(error);
                 }
                 self.runtime.sleep(AGAIN_AFTER).await;
             }
         }
     }
 
-    /// The partitions here of which the journal may have lost records that were safe.
+    /// The local partitions that may have lost durable records to corruption.
     async fn lacking(self: &Rc<Self>) -> BTreeSet<PartitionKey> {
         let mut all = BTreeSet::new();
         for core in (0..self.node.cores).map(CoreId) {
-            let lacking = self.call(core, |core| async move {
-                let may_lack =
+            let incomplete = self.call(core, |core| async move {
+                let may_be_incomplete =
                     |key: &PartitionKey| core.replicas.may_lack.get() || core.shard.is_fenced(*key);
                 let catalog = core.catalog();
                 let own = catalog.topics().flat_map(|entry| core.own_partitions(entry));
-                own.filter(may_lack).collect::<Vec<_>>()
+                own.filter(may_be_incomplete).collect::<Vec<_>>()
             });
-            all.extend(lacking.await);
+            all.extend(incomplete.await);
         }
         all
     }
 
-    /// The quorum's leader looks who is there. It ends only with its job.
+    /// On the active controller: fences failed brokers, moves leadership off degraded ones and restores preferred
+    /// leaders. Runs until the task is stopped.
     async fn watch_brokers(self: Rc<Self>) {
-        // Of each life of a broker that is not fenced: since when it is there, and when it was last.
-        let mut lives: BTreeMap<(NodeId, Uuid), (Instant, Instant)> = BTreeMap::new();
-        let mut preferred = self.monotonic();
-        let mut looked = self.monotonic();
-        // Whose disk is slow, and since when that is known.
+        // For each unfenced incarnation: since when it has been healthy, and when it was last seen.
+        let mut sessions: BTreeMap<(NodeId, Uuid), (Instant, Instant)> = BTreeMap::new();
+        let mut rebalanced_at = self.monotonic();
+        let mut checked_at = self.monotonic();
+        // When each degraded disk was first noticed.
         let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
         loop {
             self.runtime.beat(LOOK_EVERY).await;
-            let unseen = self.monotonic().since(looked).saturating_sub(2 * LOOK_EVERY);
-            looked = self.monotonic();
+            let stalled = self.monotonic().since(checked_at).saturating_sub(2 * LOOK_EVERY);
+            checked_at = self.monotonic();
             if self.control().leader() != Some(self.node.id) {
-                (lives, slow) = Default::default();
+                (sessions, slow) = Default::default();
                 continue;
             }
             let now = self.monotonic();
             let catalog = self.catalog();
             let unfenced = catalog.image().sessions().filter(|(_, session)| !session.is_fenced);
-            // While nobody looked, each may have been there.
-            let seen = |(since, last): (Instant, Instant)| (since, last.after(unseen).min(now));
-            let known = |life| lives.get(&life).copied().map_or((now, now), seen);
-            lives = unfenced.map(|(node, s)| (node, s.incarnation)).map(|life| (life, known(life))).collect();
-            if now.since(preferred) > PREFER_EVERY {
-                preferred = now;
-                let steady = lives.iter().filter(|(_, (since, _))| now.since(*since) > STEADY_AFTER);
-                self.prefer_leaders(steady.map(|((node, _), _)| *node).collect()).await;
+            // Time in which this task was stalled does not count against any broker.
+            let seen = |(since, last): (Instant, Instant)| (since, last.after(stalled).min(now));
+            let known = |id| sessions.get(&id).copied().map_or((now, now), seen);
+            sessions = unfenced.map(|(node, s)| (node, s.incarnation)).map(|id| (id, known(id))).collect();
+            if now.since(rebalanced_at) > PREFER_EVERY {
+                rebalanced_at = now;
+                let stable = sessions.iter().filter(|(_, (since, _))| now.since(*since) > STEADY_AFTER);
+                self.prefer_leaders(stable.map(|((node, _), _)| *node).collect()).await;
             }
             slow.retain(|node, _| self.is_degraded(*node));
-            for (&(node, _), (since, _)) in lives.iter_mut().filter(|((node, _), _)| self.is_degraded(*node))
+            for (&(node, _), (since, _)) in
+                sessions.iter_mut().filter(|((node, _), _)| self.is_degraded(*node))
             {
-                // It is steady once it was well for as long as one that was away.
+                // After recovering, the broker must stay healthy as long as a restarted one.
                 *since = now;
                 if now.since(*slow.entry(node).or_insert(now)) < SLOW_TOGETHER {
                     continue;
                 }
                 self.relieve(node, |other| self.is_there(other) && !self.is_degraded(other)).await;
             }
-            let mut gone = Vec::new();
-            for (&(node, incarnation), (_, last)) in &mut lives {
+            let mut expired = Vec::new();
+            for (&(node, incarnation), (_, last)) in &mut sessions {
                 let session_timeout = self.node.settings.liveness.session_timeout;
                 let timeout = if self.ails(node) { FAILED_DISK_GRACE } else { session_timeout };
                 if self.is_there(node) {
                     *last = now;
                 } else if now.since(*last) > timeout {
-                    gone.push((node, incarnation));
+                    expired.push((node, incarnation));
                 }
             }
-            for (node, incarnation) in gone {
-                // To fence those before it took a while.
+            for (node, incarnation) in expired {
+                // Check again, because fencing the previous brokers took time.
                 if self.is_there(node) || planted(Bug::KeepDead) {
                     continue;
                 }
-                let why =
-                    if self.ails(node) { "a broker cannot write" } else { "another broker is out of reach" };
-                tracing::warn!(broker = node.0, "{why}: others lead its partitions where they can");
+                let problem = if self.ails(node) { "cannot write to its disk" } else { "is unreachable" };
+                tracing::warn!(
+                    broker = node.0,
+                    "fencing a broker that {problem}; other in-sync replicas take over its partitions where possible"
+                );
                 self.fence(node, incarnation).await;
-                lives.remove(&(node, incarnation));
+                sessions.remove(&(node, incarnation));
             }
         }
     }
 
-    /// Gives partitions back to those of their preferred leaders that are steady.
-    async fn prefer_leaders(self: &Rc<Self>, steady: BTreeSet<NodeId>) {
-        let next = |image: &Image| prefer_records(image, |node| steady.contains(&node));
+    /// Returns leadership to the preferred leaders that are in `stable`.
+    async fn prefer_leaders(self: &Rc<Self>, stable: BTreeSet<NodeId>) {
+        let next = |image: &Image| prefer_records(image, |node| stable.contains(&node));
         let catalog = self.catalog();
         if !catalog.broker().rebalances_leaders || next(catalog.image()).is_empty() {
             return;
         }
         if let Err(error) = self.change_here(Cause::Preferred, |catalog| (next(catalog.image()), ())).await {
-            tracing::warn!("preferred leaders do not lead again yet: {error}");
+            tracing::warn!("preferred leader election failed, retrying: {error}");
         }
     }
 
-    /// Whether a broker can be reached and can write, as far as this one knows.
+    /// Whether a broker is reachable from this one and has not reported a failed disk.
     pub(super) fn is_there(&self, node: NodeId) -> bool {
         let session = self.catalog().image().session(node).copied();
         let is_connected =
@@ -292,10 +302,11 @@ impl<R: Runtime> Core<R> {
         !self.ails(node) && (is_self || is_connected())
     }
 
-    /// Fences a life of a broker, once: it may be there again, and registered, before this broker hears that it was fenced.
+    /// Fences an incarnation of a broker. It stops after the final change instead of checking the metadata, because the
+    /// broker may already have registered again by then.
     async fn fence(self: &Rc<Self>, node: NodeId, incarnation: Uuid) {
-        let stops = node == self.node.id && self.control().leaves.get();
-        let cause = if stops { Cause::Stops(node) } else { Cause::Fenced(node) };
+        let is_shutdown = node == self.node.id && self.control().leaves.get();
+        let cause = if is_shutdown { Cause::Stops(node) } else { Cause::Fenced(node) };
         loop {
             let fenced = self.change_here(cause, |catalog| {
                 let records = fence_records(catalog.image(), node, incarnation, |other| self.is_there(other));
@@ -305,7 +316,7 @@ impl<R: Runtime> Core<R> {
             match fenced.await {
                 Ok(true) => return,
                 Ok(false) => {}
-                Err(error) => return tracing::warn!(broker = node.0, "a broker was not fenced: {error}"),
+                Err(error) => return tracing::warn!(broker = node.0, "failed to fence a broker: {error}"),
             }
         }
     }

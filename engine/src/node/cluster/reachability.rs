@@ -1,5 +1,5 @@
-//! A broker that the voters cannot connect to never receives the record that fences it. It has to infer that, or its stale
-//! Metadata responses would keep clients away from the new leaders.
+//! A broker that the voters cannot connect to never receives the record that fences it. It has to infer that, or its
+//! stale Metadata responses would keep clients away from the new leaders.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use crate::node::core::Core;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Maintains `Node::is_unreachable`. Runs on core 0 until its job is stopped.
+/// Maintains `Node::is_unreachable`. Runs on core 0 until the task is stopped.
 pub(super) async fn watch_reachability<R: Runtime>(core: Rc<Core<R>>) {
     let mut reachable_at = core.monotonic();
     loop {

@@ -1,7 +1,7 @@
 //! Tracks the brokers whose committed metadata a voter still has to fetch.
 //!
-//! A voter fetches once over each new connection, even while it has a leader. That is how it learns that its directory was rolled
-//! back, or that `ringlog cluster recover` replaced its quorum while it was unreachable.
+//! A voter fetches once over each new connection, even while it has a leader. That is how it learns that its directory
+//! was rolled back, or that `ringlog cluster recover` replaced its quorum while it was unreachable.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,12 @@
-//! Detects a directory that was restored from a snapshot of a running broker, and contains a rollback that went undetected.
+//! Detects a directory that was restored from a snapshot of a running broker, and contains a rollback that went
+//! undetected.
 //!
-//! A short metadata log proves nothing, because a broker that crashed lags too. Each broker therefore reports its durable commit
-//! index to its peers. They store the report and return it at the start of every connection, so a restarted broker has checked it
-//! before it sees a vote or an entry from that peer.
+//! A short metadata log proves nothing, because a broker that crashed lags too. Each broker therefore reports its
+//! durable commit index to its peers. They store the report and return it at the start of every connection, so a
+//! restarted broker has checked it before it sees a vote or an entry from that peer.
 //!
-//! If no such peer was reachable, the quorum may have overwritten committed entries. A broker that still has them has diverged: it
-//! refuses metadata snapshots and replication, which would destroy the only copy of the lost history.
+//! If no such peer was reachable, the quorum may have overwritten committed entries. A broker that still has them has
+//! diverged: it refuses metadata snapshots and replication, which would destroy the only copy of the lost history.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -39,12 +40,13 @@ fn return_on_connect<R: Runtime>(core: &Core<R>, report: MetadataProgress) {
     core.peers.progress_greetings.borrow_mut().insert(report.node, Word::Progress(report).encode());
 }
 
-/// Reports each new commit index, until its job is stopped. Observers report only to voters, which keeps the traffic linear.
+/// Reports each new commit index, until the task is stopped. Observers report only to voters, which keeps the traffic
+/// linear.
 pub(super) async fn report_progress<R: Runtime>(core: Rc<Core<R>>) {
     let (control, node, incarnation) = (control(&core), core.node.id, core.node.incarnation);
     let mut sent = BTreeMap::new();
     loop {
-        let news = control.news.wait();
+        let changed = control.news.wait();
         // Until this incarnation registers, the peers must keep the report of the previous one.
         if core.catalog().image().incarnation(node) == Some(incarnation) {
             let report = MetadataProgress { node, incarnation, index: control.known.get() };
@@ -56,11 +58,11 @@ pub(super) async fn report_progress<R: Runtime>(core: Rc<Core<R>>) {
                 }
             }
         }
-        news.await;
+        changed.await;
     }
 }
 
-/// Writes `meta/progress` whenever it changes, until its job is stopped.
+/// Writes `meta/progress` whenever it changes, until the task is stopped.
 pub(super) async fn store_progress<R: Runtime>(core: Rc<Core<R>>) {
     loop {
         control(&core).rollback.until_dirty().await;

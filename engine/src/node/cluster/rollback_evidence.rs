@@ -10,7 +10,7 @@ use crate::io::{Disk, DiskError};
 use crate::metadata::{MetadataProgress, ProgressFile, StartHistory};
 use crate::node::turns::alone::Alone;
 
-/// Lives on core 0.
+/// The metadata progress reported by peers, and the rollbacks that it has revealed. It lives on core 0.
 #[derive(Default)]
 pub(in crate::node) struct RollbackEvidence {
     /// Earlier incarnations of this broker that reported more metadata than they left in this directory.

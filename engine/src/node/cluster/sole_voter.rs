@@ -1,6 +1,7 @@
 //! Detects the rollback of a cluster's only voter, which would otherwise lead without consulting any other broker.
 //!
-//! That voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is out of date.
+//! That voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is out of
+//! date.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const PEER_WAIT: Duration = Duration::from_secs(3);
 /// Before a sole voter boots, replaces its metadata if a reachable broker has later committed metadata.
 ///
 /// # Errors
-/// The disk's.
+/// Fails if the local metadata cannot be read or written.
 pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     runtime: &R,
     disk: &R::Disk,
@@ -38,23 +39,24 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
         return Ok(());
     }
     let local = &stored.newest;
-    // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial voter.
+    // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
+    // voter.
     let myself = &Myself { cluster: local.cluster(), ..myself };
     let fetch = |node: NodeId| async move {
         let configured = peers.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address);
         let address = configured.or(local.address(node))?;
         let connect = async {
             loop {
-                let (whom, secret) = (Whom { node: Some(node), core: CoreId(0) }, peers.secret.clone());
-                let dialling = Dialling::new(myself, secret, CoreId(0), 0, whom, runtime.random_id());
-                match greet(network, address, dialling).await {
+                let (target, secret) = (Whom { node: Some(node), core: CoreId(0) }, peers.secret.clone());
+                let initiator = Dialling::new(myself, secret, CoreId(0), 0, target, runtime.random_id());
+                match greet(network, address, initiator).await {
                     Ok(connected) => return connected,
                     Err(_) => runtime.sleep(AGAIN_AFTER).await,
                 }
             }
         };
-        let (link, host) = runtime.limited(PEER_WAIT, connect).await?;
-        if host.protocol < Protocols::REPLICA_RECOVERY || host.cluster != local.cluster() {
+        let (link, remote) = runtime.limited(PEER_WAIT, connect).await?;
+        if remote.protocol < Protocols::REPLICA_RECOVERY || remote.cluster != local.cluster() {
             return None;
         }
         request_newer(runtime, &link, local.position().index).await

@@ -1,8 +1,8 @@
-//! Unclean elections: where no replica that is in sync can lead a partition, one leads that is not, if its topic allows that or an
-//! administrator asks for it. Whoever could lead is asked first how far its log goes.
+//! Unclean leader election. If no in-sync replica is available, an out-of-sync replica becomes leader, provided that
+//! the topic allows it or an administrator requests it. The candidates are first asked for their log ends.
 //!
-//! Kafka fences a broker that is silent for 9 s; here others lead after half a second. So a topic that allows it waits as long as there
-//! before anything is lost: a process that is started again is back by then.
+//! By default Ringlog fences a broker after 500 ms, and Kafka after 9 s. An automatic unclean election still waits 9 s,
+//! so that a quick restart does not lose records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -22,88 +22,91 @@ use crate::node::control::ControlError;
 use crate::node::core::Core;
 use crate::node::requested_change::retry;
 
-/// How often the quorum's leader looks.
+/// How often the active controller checks for partitions that need an unclean election.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// A broker that is away for so long counts as lost.
+/// How long a broker must be unavailable before an automatic unclean election gives up on its replicas.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(9);
 
-/// What a look was made on: the metadata, who was lost, and who could lead.
+/// The inputs of a scan: the metadata position, the lost brokers and the brokers that can lead.
 type Seen = (Position, BTreeSet<NodeId>, BTreeSet<NodeId>);
 
 impl<R: Runtime> Core<R> {
-    /// The quorum's leader looks for partitions that nobody in sync leads any more, of topics that allow others to. It ends only with
-    /// its job.
+    /// On the active controller: elects leaders for offline partitions of topics with `unclean.leader.election.enable`.
+    /// Runs until the task is stopped.
     pub(super) async fn watch_unled(self: Rc<Self>) {
-        let mut seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
-        let (mut looked, mut all_led): (_, Option<Seen>) = (self.monotonic(), None);
+        let mut last_seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
+        let (mut checked_at, mut last_empty_scan): (_, Option<Seen>) = (self.monotonic(), None);
         loop {
             self.runtime.sleep(LOOK_EVERY).await;
             let now = self.monotonic();
-            let unseen = now.since(looked).saturating_sub(2 * LOOK_EVERY);
-            looked = now;
+            let stalled = now.since(checked_at).saturating_sub(2 * LOOK_EVERY);
+            checked_at = now;
             if !self.leads_quorum() || self.node.read_only {
-                (seen, all_led) = Default::default();
+                (last_seen, last_empty_scan) = Default::default();
                 continue;
             }
-            // While nobody looked, each may have been there.
-            seen.values_mut().for_each(|at| *at = at.after(unseen).min(now));
+            // Time in which this task was stalled does not count against any broker.
+            last_seen.values_mut().for_each(|at| *at = at.after(stalled).min(now));
             let catalog = self.catalog();
             for (node, _) in catalog.image().brokers() {
-                let at = seen.entry(node).or_insert(now);
+                let at = last_seen.entry(node).or_insert(now);
                 if catalog.image().is_live(node) && self.is_there(node) {
                     *at = now;
                 }
             }
-            let is_lost = |node| seen.get(&node).is_none_or(|at| now.since(*at) > LOST_AFTER);
-            let lost: BTreeSet<NodeId> = seen.keys().copied().filter(|node| is_lost(*node)).collect();
-            let there = seen.keys().copied().filter(|node| self.may_begin(*node)).collect();
-            let state = (catalog.image().position(), lost, there);
-            if all_led.as_ref() == Some(&state) {
+            let is_lost = |node| last_seen.get(&node).is_none_or(|at| now.since(*at) > LOST_AFTER);
+            let lost: BTreeSet<NodeId> = last_seen.keys().copied().filter(|node| is_lost(*node)).collect();
+            let available = last_seen.keys().copied().filter(|node| self.may_begin(*node)).collect();
+            let state = (catalog.image().position(), lost, available);
+            if last_empty_scan.as_ref() == Some(&state) {
                 continue;
             }
             let allows = |id| catalog.topic_by_id(id).is_some_and(|entry| entry.settings.elects_unclean);
-            let unled = uncleanly(catalog.image(), allows, is_lost, |node| self.may_begin(node));
-            if unled.is_empty() {
-                all_led = Some(state);
+            let leaderless = uncleanly(catalog.image(), allows, is_lost, |node| self.may_begin(node));
+            if leaderless.is_empty() {
+                last_empty_scan = Some(state);
                 continue;
             }
-            let (reaches, keys) = (self.query_logs(&unled).await, unled.iter().map(|(key, _)| *key));
+            let (logs, keys) = (self.query_logs(&leaderless).await, leaderless.iter().map(|(key, _)| *key));
             let keys: Vec<PartitionKey> = keys.collect();
             let elected = self.change_here(Cause::Unclean, |catalog| {
-                self.with_survivors(&reaches, |survivors| unclean_records(catalog.image(), &keys, survivors))
+                self.with_survivors(&logs, |survivors| unclean_records(catalog.image(), &keys, survivors))
             });
             match elected.await {
                 Ok(losses) => {
                     self.tell_losses(
                         &losses,
-                        "unclean.leader.election.enable=true, and none that is in sync is back",
+                        "unclean.leader.election.enable=true and no in-sync replica returned",
                     );
                 }
-                Err(error) => tracing::warn!("partitions stay without a leader: {error}"),
+                Err(error) => {
+                    tracing::warn!("unclean leader election failed; the partitions remain offline: {error}")
+                }
             }
         }
     }
 
-    /// An administrator wants these partitions led, whoever is left. On core 0.
+    /// Runs the unclean elections that an administrator requested. Call it on core 0.
     pub(in crate::node) async fn elect_whoever_is_left(
         self: Rc<Self>,
-        asked: Vec<(Arc<str>, i32)>,
+        requested: Vec<(Arc<str>, i32)>,
         deadline: Instant,
     ) -> Result<Vec<Result<(), Refused>>, ControlError> {
-        let candidates = |catalog: &Catalog| unled_of(catalog.image(), &asked, |node| self.may_begin(node));
+        let candidates =
+            |catalog: &Catalog| unled_of(catalog.image(), &requested, |node| self.may_begin(node));
         loop {
-            let unled = candidates(&self.catalog());
-            let reaches = self.query_logs(&unled).await;
+            let leaderless = candidates(&self.catalog());
+            let logs = self.query_logs(&leaderless).await;
             let decide = |catalog: &Catalog| {
                 // A replica that returned during the wait may have the longest log.
-                if candidates(catalog) != unled {
+                if candidates(catalog) != leaderless {
                     return (Vec::new(), None);
                 }
                 let context =
                     Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
                 let (decision, losses) =
-                    self.with_survivors(&reaches, |survivors| elect_unclean(context, &asked, survivors));
+                    self.with_survivors(&logs, |survivors| elect_unclean(context, &requested, survivors));
                 (decision.records, Some((decision.replies, losses)))
             };
             if let Some((replies, losses)) = retry(&self, Cause::Unclean, deadline, decide).await? {
@@ -113,19 +116,19 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Whether a broker may be given something to lead: it is there, and does not stop.
+    /// Whether a broker can take on leadership: it is available and not known to be shutting down.
     pub(super) fn may_begin(&self, node: NodeId) -> bool {
         self.is_there(node) && !(node == self.node.id && self.control().leaves.get())
     }
 
-    fn with_survivors<T>(&self, reaches: &ReplicaLogs, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
+    fn with_survivors<T>(&self, logs: &ReplicaLogs, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
         decide(Survivors {
             is_there: &|node| self.may_begin(node),
-            reach: &|key, node| reaches.get(&(key, node)).map(|log| (log.last_epoch, log.log_end)),
+            reach: &|key, node| logs.get(&(key, node)).map(|log| (log.last_epoch, log.log_end)),
         })
     }
 
-    fn tell_losses(&self, losses: &[Loss], why: &str) {
+    fn tell_losses(&self, losses: &[Loss], reason: &str) {
         self.counters.unclean_leader_elections.add(losses.len() as u64);
         let catalog = self.catalog();
         for Loss { key, leader, epoch, reach, in_sync } in losses {
@@ -138,7 +141,8 @@ impl<R: Runtime> Core<R> {
                 epoch = epoch.0,
                 log_end = reach.map(|(_, end)| end.0),
                 ?in_sync,
-                "RECORDS ARE LOST: a replica leads that was not in sync, and what it lacked is gone ({why})"
+                "RECORDS ARE LOST: an unclean leader election chose an out-of-sync replica, and any records it lacks \
+                 are discarded ({reason})"
             );
         }
     }

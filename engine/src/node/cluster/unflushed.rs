@@ -1,7 +1,7 @@
 //! Records the topics that can lose acknowledged records in a power failure.
 //!
-//! The settings at the next start do not show that: a topic becomes durable in the metadata before its records are flushed, and
-//! the configuration file can change while the broker is down.
+//! The settings at the next start do not show that: a topic becomes durable in the metadata before its records are
+//! flushed, and the configuration file can change while the broker is down.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -20,7 +20,7 @@ pub(super) async fn track_unflushed<R: Runtime>(core: &Rc<Core<R>>) {
     let mut stored = read_unflushed(&core.disk).await.unwrap_or_default();
     let (mut topics, mut scanned): (_, Option<Rc<Catalog>>) = (stored.clone(), None);
     loop {
-        let (followed, catalog) = (core.followed.wait(), core.catalog());
+        let (metadata_applied, catalog) = (core.followed.wait(), core.catalog());
         let mut made_durable = BTreeSet::new();
         for entry in catalog.topics_unlike(scanned.as_deref()) {
             if entry.settings.is_relaxed() {
@@ -42,7 +42,7 @@ pub(super) async fn track_unflushed<R: Runtime>(core: &Rc<Core<R>>) {
         }
         if made_durable.is_empty() {
             scanned = Some(catalog);
-            followed.await;
+            metadata_applied.await;
         } else if flush(core, &made_durable).await {
             topics.retain(|id| !made_durable.contains(id));
             scanned = Some(catalog);

@@ -1,6 +1,7 @@
 //! The active controller raises the metadata version once every broker supports the latest one.
 //!
-//! Eligible leader replicas are written when brokers are down, which is too late to ask those brokers for their version.
+//! Eligible leader replicas are written when brokers are down, which is too late to ask those brokers for their
+//! version.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -42,12 +43,12 @@ impl<R: Runtime> Core<R> {
     pub(super) async fn upgrade_metadata(self: Rc<Self>) {
         let mut timer = UpgradeTimer::default();
         loop {
-            let followed = self.followed.wait();
+            let metadata_applied = self.followed.wait();
             let image = self.catalog().image().clone();
             if metadata_version(&image) >= METADATA_VERSION_MAX.into() || self.node.read_only {
                 return;
             }
-            // Founding voters read the metadata before they register.
+            // Initial voters read the metadata before they register.
             let brokers = image.brokers().map(|(node, _)| node).chain(self.voting());
             let is_peer = |node: &NodeId| *node != self.node.id;
             let versions: Vec<_> = brokers.filter(is_peer).map(|node| self.peers.protocol_of(node)).collect();
@@ -66,7 +67,7 @@ impl<R: Runtime> Core<R> {
                     Err(error) => tracing::warn!(%error, "failed to raise the metadata version; retrying"),
                 }
             }
-            self.within(POLL_INTERVAL, followed).await;
+            self.within(POLL_INTERVAL, metadata_applied).await;
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The voter at work: it is given time and messages, says what it has to say, and every core learns what is committed. What brokers
-//! say to each other comes in here, for observers too.
+//! Drives the Raft voter with ticks and messages, sends its output and publishes committed metadata to every core. It
+//! also dispatches all incoming inter-broker messages, on voters and observers alike.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -18,17 +18,19 @@ use crate::node::core::Core;
 use crate::node::peers::post::PeerMessage;
 use crate::quorum::{Body, Member, Message, Refused, RestartedVoter, Voter, VoterError};
 
-/// How often a voter that has others learns that time passes.
+/// The Raft tick interval.
 const TICK: Duration = Duration::from_millis(50);
 
 impl<R: Runtime> Core<R> {
-    /// Core 0's part of the quorum.
+    /// The metadata quorum state. Call it only on core 0.
     pub(in crate::node) fn control(&self) -> &Control<R> {
-        self.control.as_ref().expect("core 0 has the voter")
+        self.control.as_ref().expect("quorum state is accessed only on core 0")
     }
 
-    /// Does something with the voter, and lets it do what follows from that; `None` if this broker has no vote. What is committed is
-    /// known to every core when this returns. Do not drop it before: nobody else would get the voter.
+    /// Runs `step` on the voter and performs the resulting I/O. Returns `None` if this broker is an observer. When it
+    /// returns, every core has applied the committed metadata.
+    ///
+    /// The future is not cancel-safe: dropping it would lose the voter.
     pub(super) async fn with_voter<T>(
         self: &Rc<Self>,
         step: impl FnOnce(&mut Voter<R::Disk>) -> T,
@@ -47,35 +49,38 @@ impl<R: Runtime> Core<R> {
         Some((value, settled))
     }
 
-    /// Lets the voter do what is to be done.
+    /// Performs the voter's pending writes and sends, and records the outcomes of its proposals.
     pub(super) async fn settle_voter(&self, voter: &mut Voter<R::Disk>) -> Result<(), VoterError> {
         let control = self.control();
-        let unheard = RefCell::new(Vec::new());
+        let unreachable = RefCell::new(Vec::new());
         let settled = voter
             .settle(|message| {
                 let to = message.to;
                 if !self.say(message) {
-                    unheard.borrow_mut().push(to);
+                    unreachable.borrow_mut().push(to);
                 }
             })
             .await;
-        unheard.into_inner().into_iter().for_each(|to| voter.disconnected(to));
-        let is_behind = voter.image().position() != voter.certain().position();
-        control.behind.set(is_behind.then(|| control.behind.get().unwrap_or_else(|| self.monotonic())));
+        unreachable.into_inner().into_iter().for_each(|to| voter.disconnected(to));
+        let is_stalled = voter.image().position() != voter.certain().position();
+        control.behind.set(is_stalled.then(|| control.behind.get().unwrap_or_else(|| self.monotonic())));
         control.note_outcomes(voter);
         settled
     }
 
-    /// Gives the voter or observer to who waits for it. It is what the metadata make it by then, and every core knows those.
+    /// Releases the voter or observer to other tasks. It first switches roles if the voter set has changed, and
+    /// afterwards publishes the committed metadata.
     pub(super) async fn give_back(self: &Rc<Self>, member: Member<R::Disk>) {
-        let voted = matches!(member, Member::Voter(_));
+        let was_voter = matches!(member, Member::Voter(_));
         let (member, changed) = member.take_part(self.node.replica_key()).await;
-        match (changed, voted == matches!(member, Member::Voter(_))) {
+        match (changed, was_voter == matches!(member, Member::Voter(_))) {
             (Err(error), _) if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) => {
-                tracing::error!(suppressed, %error, "this broker's part in the metadata quorum is another, and could not be written");
+                tracing::error!(suppressed, %error, "failed to persist this broker's switch between voter and observer of the metadata quorum");
             }
-            (Ok(()), false) if voted => tracing::info!("this broker votes on the metadata no more"),
-            (Ok(()), false) => tracing::info!("this broker votes on the metadata from now on"),
+            (Ok(()), false) if was_voter => {
+                tracing::info!("this broker is no longer a metadata quorum voter")
+            }
+            (Ok(()), false) => tracing::info!("this broker is now a metadata quorum voter"),
             _ => {}
         }
         let image = member.certain().clone();
@@ -88,26 +93,26 @@ impl<R: Runtime> Core<R> {
         to.is_some_and(|to| self.peers.send(to, Word::Quorum(message).encode()).is_ok())
     }
 
-    /// Tells every core of this broker what the cluster looks like now.
+    /// Applies a committed metadata image on every core of this broker.
     pub(super) async fn publish(self: &Rc<Self>, image: Image) {
         let (control, index) = (self.control(), image.position().index);
         if index <= control.known.get() {
             return;
         }
         self.follow(image.clone());
-        // Beside each other: each looks at every partition that has changed, and a failover changes thousands.
-        let tell = |other| {
+        // The cores apply it concurrently: each visits every changed partition, and a failover changes thousands.
+        let apply = |other| {
             let image = image.clone();
             self.call(CoreId(other), move |core| async move { core.follow(image) })
         };
-        join_all((1..self.node.cores).map(tell)).await;
+        join_all((1..self.node.cores).map(apply)).await;
         // A diverged log advances only when a quorum continues its history, or after a quorum recovery.
         self.node.is_diverged.store(false, Ordering::Relaxed);
         control.known.set(control.known.get().max(index));
         control.news.notify();
     }
 
-    /// Lets time pass for the voter. It ends only with its job.
+    /// Ticks the voter until the task is stopped.
     pub(super) async fn keep_time(self: Rc<Self>) {
         loop {
             self.runtime.beat(TICK).await;
@@ -121,7 +126,7 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Takes in what other brokers say. It ends only with its job.
+    /// Decodes and dispatches messages from other brokers until the task is stopped.
     pub(super) async fn hear_brokers(self: Rc<Self>) {
         loop {
             let PeerMessage { from, core, bytes, incarnation } = self.peers.receive().await;
@@ -148,76 +153,92 @@ impl<R: Runtime> Core<R> {
                     | Word::Mark { .. }
                     | Word::Marked { .. },
                 ) if self.control.is_none() => {
-                    tracing::warn!(broker = from.0, core = self.id.0, "a word for core 0 came to another");
+                    tracing::warn!(
+                        broker = from.0,
+                        core = self.id.0,
+                        "dropped an inter-broker control message that was not sent to core 0"
+                    );
                 }
-                // The directory that had this broker's vote is gone, or it has not heard yet that it votes.
+                // The voter's directory was replaced, or this broker has not yet learned that it is a voter.
                 Ok(Word::Quorum(_)) if !self.control().votes() => {}
                 Ok(Word::Quorum(message)) => self.control().hearing.push(from, message, bytes.len()).await,
-                Ok(Word::Propose { question, base, records }) => {
+                Ok(Word::Propose { question: request_id, base, records }) => {
                     let core = self.clone();
                     self.runtime
-                        .spawn(async move { core.answer_proposal(from, question, base, records).await });
+                        .spawn(async move { core.answer_proposal(from, request_id, base, records).await });
                 }
-                Ok(Word::Answer { question, verdict }) => self.take_verdict(question, verdict),
+                Ok(Word::Answer { question: request_id, verdict }) => self.take_verdict(request_id, verdict),
                 Ok(Word::Ails { is_slow: false }) => self.note_ailment(from, incarnation),
                 Ok(Word::Ails { is_slow: true }) => self.note_slow(from),
                 Ok(Word::DiskFull) => self.note_full(from),
                 Ok(Word::Progress(report)) => handle_progress(&self, from, report),
                 Ok(Word::Diverged { index }) => handle_diverged(&self, from, index),
                 Ok(Word::Here(address)) => self.meet(from, address),
-                Ok(Word::Follow { question, after }) => {
-                    self.runtime.spawn(self.clone().tell_committed(from, question, after));
+                Ok(Word::Follow { question: request_id, after }) => {
+                    self.runtime.spawn(self.clone().tell_committed(from, request_id, after));
                 }
-                Ok(Word::News { question, leader, voters, committed }) => {
-                    self.take_news(question, News { leader, voters, committed });
+                Ok(Word::News { question: request_id, leader, voters, committed }) => {
+                    self.take_news(request_id, News { leader, voters, committed });
                 }
                 Ok(Word::Stands { may_vote, end }) => {
-                    let stands = Stands { incarnation, may_vote, end, at: self.monotonic() };
-                    self.control().standing.borrow_mut().insert(from, stands);
+                    let candidacy = Stands { incarnation, may_vote, end, at: self.monotonic() };
+                    self.control().standing.borrow_mut().insert(from, candidacy);
                 }
-                Ok(Word::Describe { question }) => {
+                Ok(Word::Describe { question: request_id }) => {
                     if let Some(quorum) = self.described_here() {
-                        // Where the way there is cut, it asks again.
-                        let _ = self.peers.send(from, Word::Described { question, quorum }.encode());
+                        // The requester times out if the connection is down.
+                        let _ =
+                            self.peers.send(from, Word::Described { question: request_id, quorum }.encode());
                     }
                 }
-                Ok(Word::Described { question, quorum }) => self.take_description(question, quorum),
-                Ok(Word::Reach { question, keys }) => {
-                    self.runtime.spawn(self.clone().respond_with_logs(from, question, keys));
+                Ok(Word::Described { question: request_id, quorum }) => {
+                    self.take_description(request_id, quorum)
                 }
-                Ok(Word::Reaches { question, reaches }) => self.take_reaches(question, reaches),
-                Ok(Word::LogReports { question, reports }) => self.take_log_reports(question, reports),
-                Ok(Word::Confirm { question, confirm }) => {
-                    self.runtime.spawn(self.clone().answer_confirm(from, question, confirm));
+                Ok(Word::Reach { question: request_id, keys }) => {
+                    self.runtime.spawn(self.clone().respond_with_logs(from, request_id, keys));
                 }
-                Ok(Word::Mark { question, marker, keys }) => {
-                    self.runtime.spawn(self.clone().answer_mark(from, question, marker, keys));
+                Ok(Word::Reaches { question: request_id, reaches: log_ends }) => {
+                    self.take_reaches(request_id, log_ends)
                 }
-                Ok(word @ (Word::Confirmed { question, .. } | Word::Marked { question, .. })) => {
-                    self.take_answer(question, word);
+                Ok(Word::LogReports { question: request_id, reports }) => {
+                    self.take_log_reports(request_id, reports)
+                }
+                Ok(Word::Confirm { question: request_id, confirm: request }) => {
+                    self.runtime.spawn(self.clone().answer_confirm(from, request_id, request));
+                }
+                Ok(Word::Mark { question: request_id, marker, keys }) => {
+                    self.runtime.spawn(self.clone().answer_mark(from, request_id, marker, keys));
+                }
+                Ok(
+                    response @ (Word::Confirmed { question: request_id, .. }
+                    | Word::Marked { question: request_id, .. }),
+                ) => {
+                    self.take_answer(request_id, response);
                 }
                 Ok(Word::Audit(events)) => self.runtime.spawn(self.clone().take_audit(events)),
-                Ok(Word::Copies(copies)) => self.receive_copies((from, core), copies),
-                Ok(Word::Copied(copied)) => self.take_answers((from, core), copied),
-                Ok(Word::Lack(lack)) => self.runtime.spawn(self.clone().give((from, core), lack)),
+                Ok(Word::Copies(request)) => self.receive_copies((from, core), request),
+                Ok(Word::Copied(response)) => self.take_answers((from, core), response),
+                Ok(Word::Lack(request)) => self.runtime.spawn(self.clone().give((from, core), request)),
                 Ok(Word::VerifyLog(request)) => {
                     self.runtime.spawn(self.clone().handle_verify_log((from, core), request))
                 }
                 Ok(Word::LogVerified(response)) => self.handle_log_verified(from, &response),
-                Ok(Word::Given(given)) => self.runtime.spawn(self.clone().put_back((from, core), given)),
+                Ok(Word::Given(response)) => {
+                    self.runtime.spawn(self.clone().put_back((from, core), response))
+                }
                 Err(error) => {
-                    tracing::warn!(broker = from.0, %error, "another broker says what this version does not know")
+                    tracing::warn!(broker = from.0, %error, "dropped an undecodable message from another broker; check that the broker versions are compatible")
                 }
             }
         }
     }
 
-    /// Gives the voter what others say, in turn. It ends only with its job.
+    /// Feeds queued Raft messages to the voter, in order, until the task is stopped.
     pub(super) async fn hear_voters(self: Rc<Self>) {
         loop {
             let (from, message) = self.control().hearing.next().await;
             if message.to != self.node.replica_key().voter() {
-                // It is for the disk that this broker had before.
+                // The message is addressed to this broker's previous data directory.
                 continue;
             }
             self.control().note_heard(from, message.from);
@@ -229,17 +250,13 @@ impl<R: Runtime> Core<R> {
             let step = |voter: &mut Voter<R::Disk>| {
                 if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
             };
-            let Some((heard, settled)) = self.with_voter(step).await else { continue };
-            if let Err(Refused::Diverged { .. }) = heard {
+            let Some((stepped, settled)) = self.with_voter(step).await else { continue };
+            if let Err(Refused::Diverged { .. }) = stepped {
                 handle_diverged(&self, from, self.control().known.get());
-            } else if let Err(refused) = heard
+            } else if let Err(refused) = stepped
                 && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
             {
-                tracing::warn!(
-                    suppressed,
-                    broker = from.0,
-                    "a message of the metadata quorum was not heard: {refused}"
-                );
+                tracing::warn!(suppressed, broker = from.0, "rejected a metadata quorum message: {refused}");
             }
             self.note_failure(settled);
         }
@@ -279,7 +296,7 @@ impl<R: Runtime> Core<R> {
         if let Err(error) = settled
             && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
         {
-            tracing::error!(suppressed, %error, "this broker's part of the metadata quorum");
+            tracing::error!(suppressed, %error, "metadata quorum operation failed");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Who votes on the metadata. Each broker says to the quorum's leader that it would, and how far it is; the leader gives votes to
-//! those that are needed, and to whoever takes the place of one that is gone.
+//! Maintains the voter set. Each broker reports to the active controller whether it may vote and how much metadata it
+//! has. The controller promotes observers to fill the set or to replace lost voters.
 //!
-//! A broker that is only away for a while keeps its vote: nothing is lost by that while most voters are there. It loses it to
-//! another one after [`REPLACED_AFTER`], which is longer than a machine takes to be started again or updated.
+//! A voter stays in the set during a short outage, which is harmless while a majority is available. It is replaced
+//! after [`REPLACED_AFTER`], which is longer than a reboot or upgrade takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,37 +17,39 @@ use crate::node::control::Stands;
 use crate::node::core::Core;
 use crate::quorum::NotChanged;
 
-/// How often a broker says that it would vote, and the leader looks whether somebody should.
+/// How often brokers report their candidacy and the active controller reviews the voter set.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Who has not said so for this long would not.
+/// A candidacy expires unless it is repeated within this time.
 const STANDS_FOR: Duration = Duration::from_secs(5);
 
-/// A voter that has been out of reach for so long loses its vote to a broker that can take its place.
+/// A voter that is unreachable for this long is replaced, if there is a candidate.
 pub(crate) const REPLACED_AFTER: Duration = Duration::from_mins(10);
 
-/// How long whoever removes a broker waits for its vote to go.
+/// How long a request to unregister a broker waits for it to leave the voter set.
 const VOTELESS_WITHIN: Duration = Duration::from_secs(5);
 
-/// A new voter lacks this many entries at most: it has them before anybody waits for it.
+/// The most entries that a candidate may lag, so that it catches up before commits depend on it.
 const BEHIND_MAX: u64 = 200;
 
 impl<R: Runtime> Core<R> {
-    /// Has the right brokers vote. It ends only with its job.
+    /// Reports this broker's candidacy or, on the active controller, updates the voter set. Runs until the task is
+    /// stopped.
     pub(super) async fn tend_voters(self: Rc<Self>) {
-        // When each voter was there last, and who was registered at any time: nobody waits for one that was and is no more.
-        let mut seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
+        // Track when each voter was last available, and which brokers were ever registered. A voter that has been
+        // unregistered is replaced without delay.
+        let mut last_seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
         let mut registered: BTreeSet<NodeId> = BTreeSet::new();
         loop {
             self.runtime.sleep(LOOK_EVERY).await;
             let (control, now) = (self.control(), self.monotonic());
             let (may_vote, end) = (self.catalog().broker().joins_quorum, control.known.get());
             if let Some(leader) = control.leader().filter(|leader| *leader != self.node.id) {
-                // It hears it the next time if not now.
+                // A lost report is repeated in the next round.
                 let _ = self.peers.send(leader, Word::Stands { may_vote, end }.encode());
             }
             if control.leader() != Some(self.node.id) || self.node.read_only {
-                seen.clear();
+                last_seen.clear();
                 registered.clear();
                 continue;
             }
@@ -55,14 +57,14 @@ impl<R: Runtime> Core<R> {
             registered.extend(catalog.image().brokers().map(|(node, _)| node));
             let voters = control.quorum().1;
             for voter in &voters {
-                let at = seen.entry(voter.node).or_insert(now);
+                let at = last_seen.entry(voter.node).or_insert(now);
                 if self.is_there(voter.node) {
                     *at = now;
                 }
             }
             let is_lost = |node| {
                 let has_left = registered.contains(&node) && catalog.image().broker(node).is_none();
-                has_left || seen.get(&node).is_some_and(|at| now.since(*at) > REPLACED_AFTER)
+                has_left || last_seen.get(&node).is_some_and(|at| now.since(*at) > REPLACED_AFTER)
             };
             if let Some(next) = self.wanted_voters(&voters, is_lost) {
                 self.have_vote(next).await;
@@ -70,30 +72,31 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Who votes, by broker and directory, as far as this one knows. On core 0.
+    /// The broker and directory id of each voter, as known to this broker. Call it on core 0.
     pub(crate) fn voter_keys(&self) -> Vec<ReplicaKey> {
         let (catalog, own) = (self.catalog(), self.control().quorum().1);
         let directory = |node| Some(catalog.image().session(node)?.directory);
-        let told = || {
+        let reported = || {
             let nodes = self.control().voting().into_iter();
             nodes.filter_map(|node| Some(ReplicaKey { node, directory: directory(node)? })).collect()
         };
         match catalog.image().voters() {
             Some(set) => set.voters.clone(),
-            None if own.is_empty() => told(),
+            None if own.is_empty() => reported(),
             None => own,
         }
     }
 
-    /// Waits until a broker that has left votes no more, as far as this one knows, or that takes too long: it goes on by itself.
+    /// Waits until an unregistered broker has left the voter set. After a timeout, the removal continues in the
+    /// background.
     pub(crate) async fn until_voteless(self: Rc<Self>, node: NodeId) {
-        let give_up = self.monotonic().after(VOTELESS_WITHIN);
-        while self.control().voting().contains(&node) && self.monotonic() < give_up {
+        let deadline = self.monotonic().after(VOTELESS_WITHIN);
+        while self.control().voting().contains(&node) && self.monotonic() < deadline {
             self.runtime.sleep(LOOK_EVERY / 10).await;
         }
     }
 
-    /// Who should vote instead of these.
+    /// The voter set that should replace `voters`, or `None` if no change is due.
     fn wanted_voters(
         &self,
         voters: &[ReplicaKey],
@@ -101,21 +104,23 @@ impl<R: Runtime> Core<R> {
     ) -> Option<Vec<ReplicaKey>> {
         let (control, now, catalog) = (self.control(), self.monotonic(), self.catalog());
         let image = catalog.image();
-        let standing = control.standing.borrow();
-        let stands = |node| -> Option<&Stands> {
-            let life = image.session(node)?.incarnation;
-            standing.get(&node).filter(|said| said.incarnation == life && now.since(said.at) < STANDS_FOR)
+        let candidacies = control.standing.borrow();
+        let candidacy = |node| -> Option<&Stands> {
+            let incarnation = image.session(node)?.incarnation;
+            candidacies
+                .get(&node)
+                .filter(|report| report.incarnation == incarnation && now.since(report.at) < STANDS_FOR)
         };
-        // Who does not know that voters change could not read on.
+        // A broker that reports no candidacy may be too old to read a voter change in the metadata log.
         let mut live = image.brokers().map(|(node, _)| node).filter(|node| image.is_live(*node));
-        if !live.all(|node| node == self.node.id || stands(node).is_some()) {
+        if !live.all(|node| node == self.node.id || candidacy(node).is_some()) {
             return None;
         }
-        let candidate = |node| match stands(node) {
-            // It is about to leave.
+        let candidate = |node| match candidacy(node) {
+            // A cordoned broker is about to be decommissioned.
             _ if is_cordoned(image, node) => Candidate::Never,
-            Some(said) if !said.may_vote => Candidate::Never,
-            Some(said) if said.end + BEHIND_MAX >= control.known.get() && self.is_there(node) => {
+            Some(report) if !report.may_vote => Candidate::Never,
+            Some(report) if report.end + BEHIND_MAX >= control.known.get() && self.is_there(node) => {
                 Candidate::Ready
             }
             _ => Candidate::Later,
@@ -125,15 +130,15 @@ impl<R: Runtime> Core<R> {
 
     async fn have_vote(self: &Rc<Self>, next: Vec<ReplicaKey>) {
         let nodes: Vec<i32> = next.iter().map(|voter| voter.node.0).collect();
-        let Some((begun, settled)) = self.with_voter(|voter| voter.change_voters(&next)).await else {
+        let Some((started, settled)) = self.with_voter(|voter| voter.change_voters(&next)).await else {
             return;
         };
         self.note_failure(settled);
-        match begun {
-            Ok(_) => tracing::info!(brokers = ?nodes, "other brokers vote on the metadata"),
+        match started {
+            Ok(_) => tracing::info!(brokers = ?nodes, "changing the metadata quorum voters"),
             Err(NotChanged::NotLeader | NotChanged::Underway) => {}
             Err(error) => {
-                tracing::warn!(brokers = ?nodes, "the brokers that vote on the metadata stay: {error}")
+                tracing::warn!(brokers = ?nodes, "failed to change the metadata quorum voters: {error}")
             }
         }
     }

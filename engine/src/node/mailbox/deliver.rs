@@ -1,7 +1,7 @@
-//! Mail between cores.
+//! Handles incoming cross-core messages, and runs calls on other cores.
 //!
-//! What a core has for another gathers in a list; whoever carries it hands the whole list over with
-//! one message and one wake. Between two cores order is kept.
+//! Messages for another core accumulate in a list, which the I/O layer transfers with one send and one wakeup. Messages
+//! between two cores stay in order.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use crate::node::purgatory::produce::{Acks, Lacks, Taken, Then};
 use crate::shard::AppendError;
 
 impl<R: Runtime> Core<R> {
-    /// Runs `work` on another core (or here) and brings back its value.
+    /// Runs `work` on core `to`, which may be this core, and returns its result.
     pub async fn call<T, F, W>(self: &Rc<Self>, to: CoreId, work: W) -> T
     where
         T: Send + 'static,
@@ -27,19 +27,19 @@ impl<R: Runtime> Core<R> {
         let call = Rc::new(Call::default());
         let id = self.mailbox.calls.borrow_mut().insert(call.clone());
         let from = self.id;
-        let errand: Errand<Core<R>> = Box::new(move |core: &Rc<Core<R>>| {
+        let task: Errand<Core<R>> = Box::new(move |core: &Rc<Core<R>>| {
             let core = core.clone();
             core.runtime.clone().spawn(async move {
                 let value = work(core.clone()).await;
                 core.mailbox.send(from, Mail::Return(id, Box::new(value)));
             });
         });
-        self.mailbox.send(to, Mail::Run(errand));
+        self.mailbox.send(to, Mail::Run(task));
         loop {
             let wait = call.returned.wait();
             if let Some(value) = call.value.borrow_mut().take() {
                 self.mailbox.calls.borrow_mut().remove(id);
-                return *value.downcast().expect("a call returns what its work returns");
+                return *value.downcast().expect("the result has the return type of the call");
             }
             wait.await;
         }
@@ -50,13 +50,14 @@ impl<R: Runtime> Core<R> {
         match self.append_produced(now, append.key, &append.batch, append.verification) {
             Ok(appended) => {
                 let mut bytes = append.batch.len();
-                // Other replicas may be away for hours. Who writes to other partitions of this core does not wait for them.
+                // Followers may be down for hours. Release the sender's budget now, so that writes to other partitions
+                // of this core do not wait for them.
                 if append.acks != Acks::Leader && self.replicas.leads() {
                     self.mailbox.send(from, Mail::Taken(std::mem::take(&mut bytes)));
                 }
                 let then = Then::Mail { to: from, op: append.op, part: append.part, bytes, appended };
                 let mut taken = Taken::new(append.acks);
-                // Whoever asks knows where its result goes.
+                // The sending core tracks the position of the result in its response.
                 taken.add(append.key, &appended, 0);
                 self.acknowledge(&taken, now.mono, then);
                 Ok(())
@@ -65,23 +66,23 @@ impl<R: Runtime> Core<R> {
             Err(error) => {
                 let bytes = append.batch.len();
                 let (op, part, result, lacks) = (append.op, append.part, Err(error), Lacks::new());
-                let mail = Mail::Appended { op, part, bytes, result, lacks };
-                self.mailbox.send(from, mail);
+                let message = Mail::Appended { op, part, bytes, result, lacks };
+                self.mailbox.send(from, message);
                 Ok(())
             }
         }
     }
 
-    /// What another core sent, in the order in which it did.
-    pub async fn deliver(self: &Rc<Self>, from: CoreId, list: Vec<Mail<Core<R>>>) {
+    /// Handles messages from another core in the order in which they were sent.
+    pub async fn deliver(self: &Rc<Self>, from: CoreId, messages: Vec<Mail<Core<R>>>) {
         let peer = &self.mailbox.peers[usize::from(from.0)];
-        for mail in list {
+        for message in messages {
             let work = self.begin_work();
-            match mail {
+            match message {
                 Mail::Append(append) => {
-                    // Behind one that waits for room, others of this sender wait too: their order stays.
-                    let waits = !peer.waiting.borrow().is_empty();
-                    if waits || self.append_mail(from, &append).is_err() {
+                    // To preserve order, queue this append if an earlier one from the same core is blocked.
+                    let is_blocked = !peer.waiting.borrow().is_empty();
+                    if is_blocked || self.append_mail(from, &append).is_err() {
                         peer.waiting.borrow_mut().push_back(append);
                         peer.waits.notify();
                     }
@@ -92,9 +93,9 @@ impl<R: Runtime> Core<R> {
                     self.mailbox.appended(op, part, result, &lacks);
                 }
                 Mail::Release(loan) => self.loans.release(loan),
-                Mail::Run(errand) => errand(self),
+                Mail::Run(task) => task(self),
                 Mail::Return(id, value) => {
-                    let call = self.mailbox.calls.borrow().get(id).cloned().expect("a call that waits");
+                    let call = self.mailbox.calls.borrow().get(id).cloned().expect("the call is pending");
                     call.value.replace(Some(value));
                     call.returned.notify();
                 }
@@ -103,7 +104,7 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// The job that appends what another core sent and found no room, in order, as room comes.
+    /// Retries, in order, the appends from another core that were blocked because the journal was full.
     pub async fn append_waiting(self: Rc<Self>, from: CoreId) {
         let peer = &self.mailbox.peers[usize::from(from.0)];
         loop {
@@ -112,7 +113,7 @@ impl<R: Runtime> Core<R> {
                 wait.await;
                 continue;
             };
-            // It stays at the front while it waits, so that nothing overtakes it.
+            // A blocked append returns to the front of the queue, so that no later append overtakes it.
             if self.append_mail(from, &append).is_err() {
                 peer.waiting.borrow_mut().push_front(append);
                 self.counters.produce_waits.add(1);

@@ -1,4 +1,4 @@
-//! What cores send each other, and what they expect back.
+//! Cross-core messages, their outgoing queues and the responses that are pending.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -16,51 +16,52 @@ use crate::shard::{AppendError, Appended};
 /// A batch to be appended on another core.
 #[derive(Debug)]
 pub struct Append {
-    /// The sender's request.
+    /// The id of the produce request on the sending core.
     pub op: usize,
-    /// The part of it.
+    /// The index of this batch within the request.
     pub part: u32,
-    /// What its producer waits for.
+    /// The acknowledgement level that the producer requested.
     pub acks: Acks,
     /// The partition.
     pub key: PartitionKey,
-    /// One whole record batch, checked.
+    /// One complete, validated record batch.
     pub batch: Bytes,
-    /// What lets it in, if it belongs to a transaction.
+    /// Proof that the partition belongs to the producer's transaction, for a transactional batch.
     pub verification: Option<Verification>,
 }
 
-/// Work on a core, brought by mail.
+/// A closure that is sent to another core and runs there.
 pub(crate) type Errand<C> = Box<dyn FnOnce(&Rc<C>) + Send>;
 
-/// What cores send each other.
+/// A message from one core to another.
 pub enum Mail<C> {
-    /// Append this.
+    /// Asks the receiver to append a batch.
     Append(Append),
-    /// Batches of so many bytes are in their logs, and more may be sent. They are acknowledged by themselves.
+    /// Returns this many bytes to the sender's in-flight budget, because the batches are appended. Their
+    /// acknowledgements follow separately.
     Taken(usize),
-    /// It may be acknowledged, or is refused.
+    /// The final result of an append: the batch can be acknowledged, or was rejected.
     Appended {
-        /// The request that it is part of.
+        /// The id of the produce request.
         op: usize,
-        /// Which part.
+        /// The index of the batch within the request.
         part: u32,
-        /// Its size; 0 if that was [taken](Mail::Taken) before.
+        /// The size of the batch, or 0 if a [`CoreMessage::Credit`] has already covered it.
         bytes: usize,
-        /// Where it went.
+        /// The offsets of the batch, or the error.
         result: Result<Appended, AppendError>,
-        /// What its partition lacks.
+        /// The replication guarantee that the partition failed to meet, if any.
         lacks: Lacks,
     },
-    /// A borrower is done with these slices.
+    /// Releases the buffers of the loan with this id.
     Release(usize),
-    /// Do this.
+    /// Runs a closure on the receiving core.
     Run(Errand<C>),
-    /// What came of it.
+    /// The result of the call with this id.
     Return(usize, Box<dyn Any + Send>),
 }
 
-/// One core's outgoing mail, and what it expects back.
+/// One core's outgoing cross-core messages and pending responses.
 pub struct Mailbox<C> {
     id: CoreId,
     pub(super) peers: Vec<Peer<C>>,
@@ -71,10 +72,10 @@ pub struct Mailbox<C> {
 pub(super) struct Peer<C> {
     list: RefCell<Vec<Mail<C>>>,
     filled: Signal,
-    /// Of batches, and of what counts as such, that it was sent and has not answered.
+    /// The bytes of batches and counted tasks that the other core has not acknowledged.
     bytes: Cell<usize>,
     answered: Signal,
-    /// Its appends that found no room here, in order.
+    /// Appends from the other core that wait for journal capacity on this one, in order.
     pub(super) waiting: RefCell<VecDeque<Append>>,
     pub(super) waits: Signal,
 }
@@ -108,34 +109,35 @@ impl<C> Mailbox<C> {
         }
     }
 
-    /// Sends mail to another core; it leaves with whatever else gathers until then.
+    /// Queues a message for another core. Queued messages are transferred together.
     ///
     /// # Panics
-    /// If it is for this core itself.
-    pub fn send(&self, to: CoreId, mail: Mail<C>) {
-        assert_ne!(to, self.id, "mail to oneself");
+    /// Panics if `to` is this core.
+    pub fn send(&self, to: CoreId, message: Mail<C>) {
+        assert_ne!(to, self.id, "a core must not send a message to itself");
         let peer = &self.peers[usize::from(to.0)];
-        if let Mail::Append(append) = &mail {
+        if let Mail::Append(append) = &message {
             peer.bytes.set(peer.bytes.get() + append.batch.len());
         }
-        peer.list.borrow_mut().push(mail);
+        peer.list.borrow_mut().push(message);
         peer.filled.notify();
     }
 
-    /// Sends an errand that counts as a batch of so many bytes, until it has said that they are [taken](Mail::Taken).
-    pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, errand: Errand<C>) {
+    /// Sends a task that is charged to the in-flight budget like a batch of `bytes`. The task must return them with a
+    /// [`CoreMessage::Credit`].
+    pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, task: Errand<C>) {
         let peer = &self.peers[usize::from(to.0)];
         peer.bytes.set(peer.bytes.get() + bytes);
-        self.send(to, Mail::Run(errand));
+        self.send(to, Mail::Run(task));
     }
 
-    /// Mail that waits to be handed over, to all cores.
+    /// The number of queued messages for all cores.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.peers.iter().map(|peer| peer.list.borrow().len()).sum()
     }
 
-    /// All that has gathered for another core, once there is something.
+    /// Waits until messages are queued for a core, and takes all of them.
     pub async fn outgoing(&self, to: CoreId) -> Vec<Mail<C>> {
         let peer = &self.peers[usize::from(to.0)];
         loop {
@@ -148,7 +150,8 @@ impl<C> Mailbox<C> {
         }
     }
 
-    /// Ends when batches for a core may be sent again: one that finds no room for them says nothing until it does.
+    /// Waits until the in-flight budget for a core allows more batches. A core whose journal is full applies
+    /// backpressure by withholding its acknowledgements.
     pub async fn until_space(&self, to: CoreId) {
         let peer = &self.peers[usize::from(to.0)];
         while peer.bytes.get() >= MAIL_BYTES_MAX {
@@ -159,13 +162,13 @@ impl<C> Mailbox<C> {
     pub(super) fn answered(&self, by: CoreId, bytes: usize) {
         let peer = &self.peers[usize::from(by.0)];
         let before = peer.bytes.get();
-        peer.bytes.set(before.checked_sub(bytes).expect("only what was sent is answered"));
+        peer.bytes.set(before.checked_sub(bytes).expect("credit never exceeds the bytes in flight"));
         if before >= MAIL_BYTES_MAX {
             peer.answered.notify();
         }
     }
 
-    /// Expects `parts` answers for a request; the number goes into its mails.
+    /// Registers a request that expects `parts` append results. Returns the id to use in its messages.
     pub fn expect(&self, sink: Rc<dyn AppendSink>, parts: u32) -> usize {
         self.sinks.borrow_mut().insert((sink, parts))
     }
@@ -178,10 +181,10 @@ impl<C> Mailbox<C> {
         lacks: &Lacks,
     ) {
         let mut sinks = self.sinks.borrow_mut();
-        let (sink, left) = sinks.get_mut(op).expect("an answer to a request that waits");
+        let (sink, remaining) = sinks.get_mut(op).expect("the request is pending");
         let sink = sink.clone();
-        *left -= 1;
-        if *left == 0 {
+        *remaining -= 1;
+        if *remaining == 0 {
             sinks.remove(op);
         }
         drop(sinks);
@@ -197,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_count_until_the_other_core_has_answered_them() {
+    fn batches_use_the_budget_until_acknowledged() {
         let (mailbox, other) = (Mailbox::<()>::new(CoreId(0), 2), CoreId(1));
         let batch = Bytes::from(vec![0; MAIL_BYTES_MAX]);
         let (acks, key) = (Acks::Leader, PartitionKey::default());
@@ -205,7 +208,7 @@ mod tests {
         let mut space = pin!(mailbox.until_space(other));
         let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         assert_eq!(poll(), Poll::Pending);
-        // Handed over, and waiting for room there.
+        // The batch was transferred, but is blocked on the other core.
         mailbox.peers[1].list.borrow_mut().clear();
         assert_eq!(poll(), Poll::Pending);
         mailbox.answered(other, MAIL_BYTES_MAX);
@@ -213,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn an_errand_that_counts_does_so_until_it_is_done() {
+    fn counted_tasks_use_the_budget_until_credited() {
         let (mailbox, other) = (Mailbox::<()>::new(CoreId(0), 2), CoreId(1));
         (0..2).for_each(|_| mailbox.send_counted(other, MAIL_BYTES_MAX / 2, Box::new(|_| ())));
         let mut space = pin!(mailbox.until_space(other));

@@ -1,9 +1,9 @@
-//! Mail between cores.
+//! Message passing between the cores of a broker.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `mail` | what they send each other, and what they expect back |
-//! | `deliver` | what a core does with it; calls to another core |
+//! | `message` | message types, outgoing queues and backpressure |
+//! | `deliver` | handling of incoming messages; calls to another core |
 
 pub(crate) mod deliver;
 pub(crate) mod mail;

@@ -1,39 +1,39 @@
-//! What one core counts. Plain cells: only the core that owns them writes or reads; a snapshot goes
-//! to whoever asks.
+//! Per-core event counters. They are plain cells, because only the owning core accesses them; other threads receive
+//! snapshots.
 
 use std::cell::Cell;
 
-/// Why a connection ended. Each is a counter.
+/// The reason that a client connection closed. Each reason has a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
-    /// The client closed it.
+    /// The client closed the connection.
     Client,
     /// The socket failed.
     Socket,
     /// No traffic for `connections.max.idle.ms`.
     Idle,
-    /// A frame did not arrive whole in time.
+    /// A request frame was not received completely in time.
     SlowFrame,
-    /// The client does not take its replies.
+    /// The client stopped reading its responses.
     SlowReader,
-    /// A frame length below zero or above its limit, or bytes of another protocol.
+    /// The frame length was negative or too large, or the client used another protocol.
     BadFrame,
-    /// A request that does not parse.
+    /// A request could not be parsed.
     BadRequest,
-    /// An API key or version that is not served.
+    /// The API key or version is not supported.
     Unsupported,
-    /// A Produce with acks=0 failed: closing is the only signal.
+    /// A Produce with acks=0 failed, and closing the connection is the only way to report it.
     SilentError,
-    /// A client that did not log in, or could not.
+    /// The client did not authenticate, or authentication failed.
     Login,
-    /// The core's journal failed, so what was appended cannot be acknowledged.
+    /// The core's journal failed, so appended records cannot be acknowledged.
     Offline,
-    /// The broker stops.
+    /// The broker is shutting down.
     Stopping,
 }
 
 impl Reason {
-    /// How many there are.
+    /// The number of variants.
     pub const COUNT: usize = 12;
 
     /// Names for metrics, in the order of the variants.
@@ -53,7 +53,7 @@ impl Reason {
     ];
 }
 
-/// A number that only goes up.
+/// A monotonically increasing counter.
 #[derive(Default, Debug)]
 pub struct Counter(Cell<u64>);
 
@@ -81,7 +81,7 @@ macro_rules! counters {
         }
 
         impl Counters {
-            /// Name, meaning and value of each, without the closed connections.
+            /// The name, description and value of every counter except `closed`.
             pub fn all(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 [$((stringify!($name), $doc, self.$name.get()),)*].into_iter()
             }
@@ -91,32 +91,32 @@ macro_rules! counters {
 
 counters! {
     accepts: "Connections accepted.",
-    accepts_refused: "Connections refused by a limit.",
-    requests: "Requests received whole.",
+    accepts_refused: "Connections rejected because a connection limit was reached.",
+    requests: "Complete requests received.",
     bytes_in: "Bytes received from clients.",
     bytes_out: "Bytes sent to clients.",
-    frames_bad: "Frames with an impossible or forbidden length.",
-    requests_bad: "Requests that did not parse, or of a key or version that is not served.",
-    sends_blocked: "Times a client's socket took no more.",
-    receive_waits: "Times a receive waited for memory.",
+    frames_bad: "Request frames with an invalid or excessive length.",
+    requests_bad: "Requests that were malformed or used an unsupported API key or version.",
+    sends_blocked: "Sends that blocked because the client's socket buffer was full.",
+    receive_waits: "Times a connection waited for receive buffer memory.",
     produce_requests: "Produce requests.",
     produce_batches: "Batches appended.",
     produce_bytes: "Bytes of batches appended.",
-    produce_errors: "Partitions of a Produce answered with an error.",
-    produce_waits: "Times an append waited for room in the journal.",
+    produce_errors: "Partition errors returned in Produce responses.",
+    produce_waits: "Times an append waited for journal capacity.",
     fetch_requests: "Fetch requests.",
-    fetch_bytes: "Bytes of batches sent to fetches.",
+    fetch_bytes: "Bytes of record batches returned in Fetch responses.",
     fetch_parked: "Fetches that waited for more data.",
-    fetch_lease_waits: "Fetches that waited because other replies held the memory for reads.",
-    mails_sent: "Batches of mail sent to other cores.",
-    moves: "Connections handed to the core that owns all they read.",
-    unclean_leader_elections: "Leaders elected that were not in sync, by this broker: what only others had is lost.",
-    partitions_moved: "Partitions that went from this core to another.",
-    loans: "Answers lent to another core.",
-    tls_handshakes_failed: "Connections that ended before both sides agreed on how to encrypt them.",
-    logins: "Logins of clients.",
-    logins_refused: "Logins that failed.",
-    authorizations_refused: "Operations that ACLs did not allow.",
-    audit_events_dropped: "Events of the audit log that did not reach ringlog.audit.topic.",
-    throttled: "Requests after which a client had to rest, for it took more than its quota.",
+    fetch_lease_waits: "Fetches that waited because unsent responses held all read memory.",
+    mails_sent: "Batches of messages sent to other cores.",
+    moves: "Connections moved to the core that owns all the partitions they fetch.",
+    unclean_leader_elections: "Unclean leader elections run by this broker. Each may have lost committed records.",
+    partitions_moved: "Partitions moved from this core to another.",
+    loans: "Fetch results shared with another core without copying.",
+    tls_handshakes_failed: "Connections closed before the TLS handshake completed.",
+    logins: "Successful client authentications.",
+    logins_refused: "Failed client authentications.",
+    authorizations_refused: "Operations denied by ACLs.",
+    audit_events_dropped: "Audit events dropped before they reached ringlog.audit.topic.",
+    throttled: "Requests throttled because the client exceeded its quota.",
 }

@@ -1,9 +1,9 @@
-//! What a core counts and times.
+//! Per-core metrics.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `counters` | what is counted, and why connections end |
-//! | `stages` | how long each part of a request takes |
+//! | `counters` | event counters and the reasons for closed connections |
+//! | `stages` | latency histograms for the stages of a request |
 
 pub(crate) mod counters;
 pub(crate) mod stages;

@@ -1,26 +1,26 @@
-//! Stage clocks: how long each part of a request takes, on one core.
+//! Per-core latency histograms for the stages of produce and fetch requests.
 //!
 //! | api | stage | from | to |
 //! |---|---|---|---|
-//! | produce | `parse` | its bytes were received | its turn on the connection came |
-//! | produce | `append` | its turn came | checked, and in the open journal frame (waiting for room included) |
-//! | produce | `commit` | in the open frame | the frame was sealed |
-//! | produce | `journal` | the frame was sealed | the frame was written |
-//! | produce | `flush` | the frame was written | it was durable: flushed, and all frames before it were |
-//! | produce | `acknowledge` | durable | the last byte of the reply was taken by the socket |
-//! | produce | `total` | its bytes were received | the reply was taken |
-//! | fetch | `parse` | its bytes were received | its turn came |
-//! | fetch | `wait` | its turn came | enough was there, or its time was up; only those that waited |
-//! | fetch | `read_hot` | nothing to wait for any more | read, all of it from memory |
-//! | fetch | `read_cold` | nothing to wait for any more | read, some of it from the disk |
-//! | fetch | `send` | read | the last byte of the reply was taken by the socket |
-//! | fetch | `total` | its bytes were received | the reply was taken |
+//! | produce | `parse` | request received | handling begins |
+//! | produce | `append` | handling begins | validated and in the open journal frame, including any backpressure |
+//! | produce | `commit` | in the open frame | frame sealed |
+//! | produce | `journal` | frame sealed | frame written |
+//! | produce | `flush` | frame written | durable: this frame and all earlier ones are flushed |
+//! | produce | `acknowledge` | durable | last response byte written to the socket |
+//! | produce | `total` | request received | last response byte written to the socket |
+//! | fetch | `parse` | request received | handling begins |
+//! | fetch | `wait` | handling begins | enough data or timeout; recorded only for delayed fetches |
+//! | fetch | `read_hot` | ready to read | records read, all from memory |
+//! | fetch | `read_cold` | ready to read | records read, some from disk |
+//! | fetch | `send` | records read | last response byte written to the socket |
+//! | fetch | `total` | request received | last response byte written to the socket |
 //!
-//! A request of several cores has `commit`, `journal` and `flush` on each core that appended a part of it,
-//! the rest on the core of its connection. What other replicas take is part of `acknowledge`.
+//! A request that spans cores records `commit`, `journal` and `flush` on each core that appended part of it, and the
+//! other stages on its connection's core. The wait for followers is part of `acknowledge`.
 //!
-//! Invariants: one thread; a sample is a few nanoseconds and allocates nothing, because every histogram
-//! has its final size from the start.
+//! Only the owning thread records samples. Recording takes a few nanoseconds and never allocates, because every
+//! histogram is created at its final size.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -29,20 +29,20 @@ use hdrhistogram::Histogram;
 
 use crate::base::Instant;
 
-/// Nanoseconds that no sample is told apart below, and the largest that is.
+/// The resolution of the latency histograms, in nanoseconds.
 const NANOS_MIN: u64 = 8;
 
 const NANOS_MAX: u64 = 60_000_000_000;
 
-/// The largest frame or count that is told apart.
+/// Frame sizes and counts are clamped to this value.
 const SIZE_MAX: u64 = 1 << 30;
 
-/// Two digits: a bucket is at most 1 % wide (or 8 ns), a histogram about 27 KiB.
+/// With two significant digits, a bucket is at most 1% or 8 ns wide, and a histogram takes about 27 KiB.
 const DIGITS: u8 = 2;
 
-/// A part of a request's life; see the table above.
+/// A stage of request processing. The module documentation defines each one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the table above says what each is")]
+#[expect(missing_docs, reason = "the module documentation defines the stages")]
 pub enum Stage {
     ProduceParse,
     ProduceAppend,
@@ -60,10 +60,10 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// How many there are.
+    /// The number of variants.
     pub const COUNT: usize = 13;
 
-    /// API and stage as metrics name them, in the order of the variants.
+    /// The API and stage labels for metrics, in the order of the variants.
     pub const NAMES: [(&'static str, &'static str); Stage::COUNT] = [
         ("produce", "parse"),
         ("produce", "append"),
@@ -81,12 +81,12 @@ impl Stage {
     ];
 }
 
-/// A reply whose last two stages are still to be timed.
+/// The timestamps needed to record a request's last stage and total latency once its response is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timed {
-    /// Counted as the last stage, from `since`.
+    /// The last stage, measured from `since`.
     pub last: Stage,
-    /// Counted as the whole, from `arrived`.
+    /// The stage that records the total latency, measured from `arrived`.
     pub total: Stage,
     /// When the request's bytes were received.
     pub arrived: Instant,
@@ -94,14 +94,14 @@ pub struct Timed {
     pub since: Instant,
 }
 
-/// Every histogram of one core: the one that is recorded into, and copies of it.
+/// All histograms of one core. The type serves for both live recording and snapshots.
 #[derive(Clone, Debug)]
 pub struct Histograms {
-    /// By [`Stage`], nanoseconds.
+    /// Latencies in nanoseconds, indexed by [`Stage`].
     pub stages: [Histogram<u64>; Stage::COUNT],
     /// Bytes of each flushed journal frame.
     pub flush_bytes: Histogram<u64>,
-    /// Requests that each durable frame released, of frames that had any.
+    /// The number of requests completed by each durable frame. Frames that completed none are omitted.
     pub acks_per_flush: Histogram<u64>,
 }
 
@@ -117,64 +117,64 @@ impl Default for Histograms {
 }
 
 impl Histograms {
-    /// All of them, in a fixed order.
+    /// All histograms, in a fixed order.
     pub fn all(&self) -> impl Iterator<Item = &Histogram<u64>> {
         self.stages.iter().chain([&self.flush_bytes, &self.acks_per_flush])
     }
 
-    /// Becomes equal to `other`, without allocating.
+    /// Copies `other` into these histograms without allocating.
     pub fn copy_from(&mut self, other: &Histograms) {
-        let mine = self.stages.iter_mut().chain([&mut self.flush_bytes, &mut self.acks_per_flush]);
-        for (mine, theirs) in mine.zip(other.all()) {
-            // Nothing is ever taken back, so an equal count is an equal histogram.
-            if mine.len() != theirs.len() {
-                mine.reset();
-                mine.add(theirs).expect("equal bounds");
+        let target = self.stages.iter_mut().chain([&mut self.flush_bytes, &mut self.acks_per_flush]);
+        for (target, source) in target.zip(other.all()) {
+            // Samples are never removed, so an unchanged count means an unchanged histogram.
+            if target.len() != source.len() {
+                target.reset();
+                target.add(source).expect("equal bounds");
             }
         }
     }
 }
 
-/// One core's clocks.
+/// Records stage latencies and flush sizes for one core.
 #[derive(Debug, Default)]
 pub struct StageClocks {
     histograms: RefCell<Histograms>,
 }
 
 impl StageClocks {
-    /// A stage took from `from` to `to`; zero where `to` is earlier.
+    /// Records the duration of a stage, or zero if `to` is before `from`.
     pub fn took(&self, stage: Stage, from: Instant, to: Instant) {
         self.took_each(stage, to.since(from), 1);
     }
 
-    /// The same stage took equally long for `count` requests.
+    /// Records the same stage duration for `count` requests.
     pub fn took_each(&self, stage: Stage, time: Duration, count: u64) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(NANOS_MAX).min(NANOS_MAX);
         let histogram = &mut self.histograms.borrow_mut().stages[stage as usize];
         histogram.record_n(nanos, count).expect("within the bounds");
     }
 
-    /// The socket took the last byte of a reply.
+    /// Records the last stage and total latency of a response that has been written to the socket.
     pub fn sent(&self, timed: &Timed, now: Instant) {
         self.took(timed.last, timed.since, now);
         self.took(timed.total, timed.arrived, now);
     }
 
-    /// A frame of `bytes` was flushed.
+    /// Records the size of a flushed journal frame.
     pub fn flushed(&self, bytes: u64) {
         let sizes = &mut self.histograms.borrow_mut().flush_bytes;
         sizes.record(bytes.min(SIZE_MAX)).expect("within the bounds");
     }
 
-    /// A durable frame released `acks` requests.
+    /// Records the number of requests that a durable frame completed.
     pub fn released(&self, acks: u64) {
         let counts = &mut self.histograms.borrow_mut().acks_per_flush;
         counts.record(acks.min(SIZE_MAX)).expect("within the bounds");
     }
 
-    /// Shows the histograms.
-    pub fn with<T>(&self, look: impl FnOnce(&Histograms) -> T) -> T {
-        look(&self.histograms.borrow())
+    /// Calls `read` with the current histograms.
+    pub fn with<T>(&self, read: impl FnOnce(&Histograms) -> T) -> T {
+        read(&self.histograms.borrow())
     }
 }
 
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_land_in_their_stage_and_copies_follow() {
+    fn samples_are_recorded_per_stage_and_copied_to_snapshots() {
         let clocks = StageClocks::default();
         clocks.took(Stage::ProduceAppend, Instant(1_000), Instant(6_000));
         clocks.took(Stage::ProduceAppend, Instant(6_000), Instant(1_000));

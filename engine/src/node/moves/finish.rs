@@ -1,5 +1,6 @@
-//! Moves between brokers come to their end, whichever broker leads the metadata quorum meanwhile: it looks at each change of the
-//! cluster whether new replicas are in sync. And where groups and transactions live gets its replicas as brokers come.
+//! Completes partition reassignments. After each metadata change, the active controller checks whether the new replicas
+//! have joined the ISR, so a reassignment survives a controller failover. It also raises the replication factor of the
+//! internal topics as brokers join.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,33 +12,33 @@ use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::cluster::changed::Cause;
 use crate::node::core::Core;
 
-/// How often it looks where nothing changes: it may lead since then.
+/// The check interval without metadata changes, in case this broker has become the active controller.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Core<R> {
-    /// On core 0. It ends only with its job.
+    /// Advances reassignments while this broker is the active controller. Runs on core 0 until the task is stopped.
     pub(in crate::node) async fn tend_moves(self: Rc<Self>) {
         loop {
-            let followed = self.followed.wait();
+            let metadata_applied = self.followed.wait();
             if self.leads_quorum() && !self.next_steps(&self.catalog()).is_empty() {
                 let core = self.clone();
-                let made =
+                let result =
                     self.change_here(Cause::Moves, move |catalog| (core.next_steps(catalog), ())).await;
-                if let Err(error) = made {
-                    tracing::warn!("replicas on their way to other brokers wait: {error}");
+                if let Err(error) = result {
+                    tracing::warn!("failed to advance partition reassignments, retrying: {error}");
                     self.runtime.sleep(LOOK_EVERY).await;
                 }
                 continue;
             }
-            self.within(LOOK_EVERY, followed).await;
+            self.within(LOOK_EVERY, metadata_applied).await;
         }
     }
 
     fn next_steps(&self, catalog: &Catalog) -> Vec<MetadataRecord> {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
-        let ended = finish_moves(context);
-        if !ended.is_empty() {
-            return ended;
+        let finished = finish_moves(context);
+        if !finished.is_empty() {
+            return finished;
         }
         let broker = catalog.broker();
         let groups = raise_replication(context, OFFSETS_TOPIC, broker.groups.offsets_replication);

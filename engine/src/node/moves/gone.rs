@@ -1,16 +1,18 @@
-//! A replica that the cluster has moved to other brokers goes from this one.
+//! Removes a local replica after its partition was reassigned to other brokers.
 //!
-//! | step | a crash behind it leaves |
+//! | step | state after a crash that follows the step |
 //! |---|---|
-//! | 1 it is forgotten: copies for it are refused, and who waits is sent away | all of it; the metadata says that it is not here |
-//! | 2 both checkpoints have forgotten it, and cover all that the journal has of it | files that nobody names |
-//! | 3 its files go | the rest of them, which the next start removes |
+//! | 1. Drop the replica from memory, reject replication and fail waiters | intact, but unassigned in the metadata |
+//! | 2. Write both checkpoints without it, covering all its journal records | orphaned files |
+//! | 3. Delete its files | any remaining files are deleted at the next start |
 //!
-//! It may come back meanwhile. Then it begins anew behind step 3: its leader asks until it is there. Were its files to go before
-//! step 2, a start that finds it among this broker's partitions again would miss them.
+//! If the replica is assigned here again in the meantime, it is recreated after step 3, and its leader retries until
+//! then. The files must outlive step 2: otherwise a restart that finds the replica assigned here again would report
+//! them as missing.
 //!
-//! Whoever adds a replica begins a leader epoch, and no broker follows a leader under an epoch that its own metadata does not know
-//! yet. So one that has not heard that its replica was removed and added again never answers for what it is about to remove.
+//! Adding a replica starts a new leader epoch, and a broker never follows an epoch that is not yet in its own metadata.
+//! A broker that has not seen its replica removed and added again therefore never acknowledges records that it is about
+//! to delete.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,14 +22,14 @@ use crate::io::Runtime;
 use crate::node::core::Core;
 use crate::shard::Withdrawn;
 
-/// What comes from a leader that this broker has not heard of waits so long for the metadata, and holds up what comes behind it.
+/// How long a request with an unknown leader epoch waits for the metadata. It blocks later requests meanwhile.
 const TOLD_WITHIN: Duration = Duration::from_millis(100);
 
-/// After a checkpoint or a deletion failed, the next try waits this long.
+/// The pause after a failed checkpoint or deletion.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Core<R> {
-    /// The cluster has committed that this broker has no replica of a partition.
+    /// Starts removing a replica that the committed metadata no longer assigns to this broker.
     pub(in crate::node) fn let_go(self: &Rc<Self>, key: PartitionKey) {
         self.lose_role(key);
         if planted(Bug::KeepMoved) {
@@ -40,54 +42,56 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Whether this broker's metadata knows a leader epoch of a partition, or does in a moment: it comes to all brokers at once.
+    /// Returns whether the local metadata has reached a leader epoch of the partition. It waits briefly, because all
+    /// brokers receive a change at about the same time.
     pub(in crate::node) async fn is_told_of(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
-        let give_up = self.monotonic().after(TOLD_WITHIN);
+        let deadline = self.monotonic().after(TOLD_WITHIN);
         loop {
-            let followed = self.followed.wait();
+            let metadata_applied = self.followed.wait();
             let catalog = self.catalog();
-            let (image, waited_at) = (catalog.image(), &self.moves.waited_at);
+            let (image, timed_out_index) = (catalog.image(), &self.moves.waited_at);
             let known = image.partition(key).map(|state| state.leader_epoch);
             if known >= Some(epoch) {
                 return true;
             }
             let now = self.monotonic();
-            // Once for all partitions, where this broker is cut off from the metadata.
-            if now >= give_up || waited_at.get() == image.position().index {
-                waited_at.set(image.position().index);
+            // Wait only once per metadata index, not per partition, in case this broker cannot reach the quorum.
+            if now >= deadline || timed_out_index.get() == image.position().index {
+                timed_out_index.set(image.position().index);
                 return false;
             }
-            self.within(give_up.since(now), followed).await;
+            self.within(deadline.since(now), metadata_applied).await;
         }
     }
 
-    /// Whether a replica that was here before has to go first.
+    /// Whether an earlier replica of the partition is still being removed.
     pub(in crate::node) fn is_leaving(&self, key: PartitionKey) -> bool {
         self.moves.leaving.borrow().contains_key(&key)
     }
 
     async fn remove_replicas(self: Rc<Self>) {
-        let mut is_told = false;
+        let mut has_warned = false;
         while !self.is_stopping() && !self.node.read_only {
-            let gone: Vec<Withdrawn> = self.moves.leaving.borrow().values().copied().collect();
-            if gone.is_empty() {
+            let pending: Vec<Withdrawn> = self.moves.leaving.borrow().values().copied().collect();
+            if pending.is_empty() {
                 break;
             }
-            let removed = self.shard.remove_withdrawn(&gone).await;
+            let removed = self.shard.remove_withdrawn(&pending).await;
             if removed != Ok(true) {
                 if let Err(error) = removed
-                    && !std::mem::replace(&mut is_told, true)
+                    && !std::mem::replace(&mut has_warned, true)
                 {
-                    tracing::warn!(%error, "replicas that went to other brokers keep their space here for now");
+                    tracing::warn!(%error, "failed to remove replicas that were reassigned to other brokers; retrying");
                 }
                 self.runtime.sleep(AGAIN_AFTER).await;
                 continue;
             }
-            for Withdrawn { key, .. } in gone {
-                tracing::info!(partition = %key, "a replica that went to other brokers is removed here");
+            for Withdrawn { key, .. } in pending {
                 self.moves.leaving.borrow_mut().remove(&key);
                 let catalog = self.catalog();
                 let entry = catalog.topic_by_id(key.topic);
+                let topic = entry.map(|entry| entry.topic.name.as_str());
+                tracing::info!(topic, partition = %key, "removed a replica that was reassigned to another broker");
                 if let Some(entry) = entry.filter(|entry| self.own_partitions(entry).any(|own| own == key)) {
                     self.host(entry, key);
                     self.take_role(catalog.image(), entry, key);
@@ -97,7 +101,7 @@ impl<R: Runtime> Core<R> {
         self.moves.is_removing.set(false);
     }
 
-    /// Removes what the last life of this broker has left of such replicas.
+    /// Removes the files of reassigned replicas that the previous run left on disk.
     pub(in crate::node) async fn remove_left_replicas(self: Rc<Self>) {
         let catalog = self.catalog();
         for entry in catalog.topics() {
@@ -110,11 +114,13 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             match self.shard.partitions_with_files(entry.topic.id).await {
-                // Looked at again: they may be there by now.
-                Ok(there) => {
-                    there.into_iter().filter(|key| is_elsewhere(*key)).for_each(|key| self.let_go(key))
+                // Check again, because a partition may have been assigned here during the listing.
+                Ok(on_disk) => {
+                    on_disk.into_iter().filter(|key| is_elsewhere(*key)).for_each(|key| self.let_go(key))
                 }
-                Err(error) => tracing::warn!(%error, "what is left of replicas stays until the next start"),
+                Err(error) => {
+                    tracing::warn!(topic = entry.topic.name, %error, "failed to list stray replicas for removal; retrying at the next start")
+                }
             }
         }
     }

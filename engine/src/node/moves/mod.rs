@@ -1,12 +1,12 @@
-//! Partitions that go to other cores of this broker, or to other brokers, while clients work.
+//! Moves partitions to other cores or other brokers while they stay online.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `wanted` | what is to go where, and what else a core remembers |
-//! | `run` | one partition after the other goes to another core, in steps that may end anywhere |
-//! | `finish` | replicas that went to other brokers are in sync there: the old ones are let go |
-//! | `gone` | such a replica is removed here |
-//! | `throttle` | how fast new replicas are filled |
+//! | `state` | a core's pending moves, removals and throttles |
+//! | `run` | crash-safe moves between cores, one partition at a time |
+//! | `finish` | completing a reassignment once its new replicas are in the ISR |
+//! | `remove_replica` | deleting a replica that was reassigned to another broker |
+//! | `throttle` | replication throttles for replicas that are catching up |
 
 pub(crate) mod finish;
 pub(crate) mod gone;

@@ -1,17 +1,17 @@
-//! A partition goes to another core, step by step.
+//! Moves a partition to another core of the same broker.
 //!
-//! | step | a crash behind it leaves it with |
+//! | step | owner after a crash that follows the step |
 //! |---|---|
-//! | 1 the old core brings it to rest: all of it is in its segments, flushed, and appends wait | the old core |
-//! | 2 the new core has its state in its journal, under the next generation | the old core; whichever state counts, both say the same |
-//! | 3 the metadata names the new core | the new core: the start brings it there |
-//! | 4 every core has followed, so the old one has forgotten it, and nobody asks there | the new core |
-//! | 5 it takes appends on the new core | the new core: its generation is the higher one |
-//! | 6 both checkpoints of the new core name it, and those of the old one need not any more | the new core |
+//! | 1. The old core quiesces it: appends wait, and all records are flushed to segments | the old core |
+//! | 2. The new core journals its state under the next generation | the old core; both states are equal |
+//! | 3. The metadata assigns it to the new core | the new core; startup transfers it |
+//! | 4. All cores apply that change; the old core drops it and gets no more requests | the new core |
+//! | 5. The new core accepts appends | the new core, which has the higher generation |
+//! | 6. Both checkpoints of the new core include it, so the old core's can omit it | the new core |
 //!
-//! Only behind step 4 is anything of it changed: two cores never write the same files, and no reader is told of an end
-//! that another core has passed. If a step up to 3 fails, the old core goes on, under a generation above that of step 2: what
-//! the new core's journal says would be older than what comes now, and must not count.
+//! The partition is not modified until after step 4. Two cores therefore never write the same files, and no reader sees
+//! a log end that another core has already passed. If one of steps 1 to 3 fails, the old core resumes under a
+//! generation above that of step 2, so that recovery ignores the stale state in the new core's journal.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,12 +25,12 @@ use crate::node::core::Core;
 use crate::node::mailbox::mail::Mail;
 use crate::shard::{Handed, Held};
 
-/// A partition that the metadata gives to another core, and that does not go, tries again after this.
+/// The pause before retrying a failed move that the metadata has already committed.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> Core<R> {
-    /// Asks for a partition of this core to go to another one, in its turn. What was asked before for it does not count
-    /// any more. If it cannot, it stays, and the log says why.
+    /// Queues the move of a local partition to another core, replacing any earlier request for it. If the move fails,
+    /// the partition stays on this core and the cause is logged.
     pub fn move_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) {
         self.moves.wanted.borrow_mut().insert(key, to);
         if !self.moves.is_running.replace(true) {
@@ -38,12 +38,12 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// A partition stays after all. False if it was not to go.
+    /// Cancels the pending move of a partition. Returns `false` if there was none.
     pub fn cancel_move(&self, key: PartitionKey) -> bool {
         self.moves.wanted.borrow_mut().remove(&key).is_some()
     }
 
-    /// Partitions of this core that are to go, and where to.
+    /// This core's pending moves, each with its target core.
     #[must_use]
     pub fn moves(&self) -> Vec<(PartitionKey, CoreId)> {
         self.moves.wanted.borrow().iter().map(|(key, to)| (*key, *to)).collect()
@@ -60,28 +60,31 @@ impl<R: Runtime> Core<R> {
                 continue;
             };
             let owner = self.catalog().image().partition(key).map(|partition| self.node.core_of(partition));
-            let is_here = self.shard.bounds(key).is_ok();
+            let is_local = self.shard.bounds(key).is_ok();
+            let topic = self.catalog().topic_by_id(key.topic).map(|entry| entry.topic.name.clone());
             match owner {
-                Some(_) if is_here && to != self.id => match self.hand_over(key, to).await {
+                Some(_) if is_local && to != self.id => match self.hand_over(key, to).await {
                     Ok(()) => {
                         self.moves.took.borrow_mut().insert(to);
                         self.counters.partitions_moved.add(1);
-                        tracing::info!(partition = %key, from = self.id.0, to = to.0, "a partition went to another core");
+                        tracing::info!(topic, partition = %key, from = self.id.0, to = to.0, "moved a partition to another core");
                     }
                     Err(error) => {
-                        tracing::warn!(partition = %key, core = self.id.0, %error, "a partition stays on its core");
+                        tracing::warn!(topic, partition = %key, core = self.id.0, %error, "failed to move a partition to another core");
                     }
                 },
-                // It went there before this was asked for.
-                Some(owner) if !is_here && owner != self.id => {
-                    let again = move |core: &Rc<Core<R>>| core.move_partition(key, to);
-                    self.mailbox.send(owner, Mail::Run(Box::new(again)));
+                // The partition moved before this request arrived, so forward the request to its owner.
+                Some(owner) if !is_local && owner != self.id => {
+                    let forward = move |core: &Rc<Core<R>>| core.move_partition(key, to);
+                    self.mailbox.send(owner, Mail::Run(Box::new(forward)));
                 }
                 _ => {}
             }
-            let is_named = |state| to != self.id && self.node.core_of(state) == to;
-            if self.shard.bounds(key).is_ok() && self.catalog().image().partition(key).is_some_and(is_named) {
-                // A change that seemed to have failed was made after all: nobody serves it before it is there.
+            let is_assigned = |state| to != self.id && self.node.core_of(state) == to;
+            if self.shard.bounds(key).is_ok()
+                && self.catalog().image().partition(key).is_some_and(is_assigned)
+            {
+                // The change was committed despite the error. The partition is unavailable until it has moved.
                 self.runtime.sleep(AGAIN_AFTER).await;
             } else if self.moves.wants(key, to) {
                 self.cancel_move(key);
@@ -90,48 +93,48 @@ impl<R: Runtime> Core<R> {
         self.moves.is_running.set(false);
     }
 
-    /// Steps 1 to 5. On an error, in words, it goes on here.
+    /// Runs steps 1 to 5. On failure the partition resumes on this core, and the error describes the cause.
     async fn hand_over(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
-        // Refused before anybody waits for it.
-        let is_named = decide(&self.catalog(), self.node.cores, key, to)?.is_none();
-        let (here, handed) = self.shard.offer(key).await.map_err(|error| error.to_string())?;
-        let there = self.call(to, move |core| async move { core.adopt(key, handed).await }).await;
-        let named = match &there {
+        // Validate first, so that a rejected move never blocks appends.
+        let is_assigned = decide(&self.catalog(), self.node.cores, key, to)?.is_none();
+        let (source, state) = self.shard.offer(key).await.map_err(|error| error.to_string())?;
+        let target = self.call(to, move |core| async move { core.adopt(key, state).await }).await;
+        let assigned = match &target {
             Ok(_) => self.name_core(key, to).await,
             Err(error) => Err(error.clone()),
         };
-        match (named, there) {
-            (Ok(()), Ok(there)) => {
-                // Else it was forgotten when this core followed.
-                if is_named {
+        match (assigned, target) {
+            (Ok(()), Ok(target)) => {
+                // Otherwise this core dropped the partition when it applied the metadata change.
+                if is_assigned {
                     let has_left = self.shard.leave(key);
-                    assert!(has_left, "{key} stands still");
+                    assert!(has_left, "{key} must be quiesced during its move");
                 }
-                self.call(to, move |core| async move { core.shard.release(there) }).await;
-                self.shard.release(here);
+                self.call(to, move |core| async move { core.shard.release(target) }).await;
+                self.shard.release(source);
                 Ok(())
             }
-            (named, there) => {
-                if let Ok(there) = there {
-                    self.call(to, move |core| async move { core.shard.disown(there) }).await;
+            (assigned, target) => {
+                if let Ok(target) = target {
+                    self.call(to, move |core| async move { core.shard.disown(target) }).await;
                 }
-                self.shard.keep(here).await;
-                named
+                self.shard.keep(source).await;
+                assigned
             }
         }
     }
 
-    async fn adopt(&self, key: PartitionKey, handed: Handed) -> Result<Held, String> {
+    async fn adopt(&self, key: PartitionKey, state: Handed) -> Result<Held, String> {
         let catalog = self.catalog();
         let entry = catalog.topic_by_id(key.topic).filter(|_| catalog.image().partition(key).is_some());
-        let hosted = hosted(&self.node, entry.ok_or("it is deleted")?, key);
-        self.shard.adopt(hosted, handed).await.map_err(|error| error.to_string())
+        let hosted = hosted(&self.node, entry.ok_or("the partition was deleted")?, key);
+        self.shard.adopt(hosted, state).await.map_err(|error| error.to_string())
     }
 
-    /// Has the metadata name the new core. When this returns, every core has followed it.
+    /// Assigns the partition to the new core in the metadata. On success, every core has applied the change.
     async fn name_core(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
         if !self.moves.wants(key, to) {
-            return Err("it was taken back".to_owned());
+            return Err("the move was cancelled".to_owned());
         }
         let cores = self.node.cores;
         let change = self.change(move |catalog| match decide(catalog, cores, key, to) {
@@ -139,18 +142,21 @@ impl<R: Runtime> Core<R> {
             Err(refused) => (Vec::new(), Err(refused)),
         });
         change.await.map_err(|error| error.to_string())??;
-        // In a cluster it may be made before this broker knows of it, and then it goes once it follows.
+        // In a cluster, the change may be committed but not yet applied here. Applying it restarts the move.
         let catalog = self.catalog();
-        let has_gone = catalog.image().partition(key).is_some_and(|state| self.node.core_of(state) == to);
-        has_gone.then_some(()).ok_or_else(|| "the metadata is slow to come back".to_owned())
+        let is_applied = catalog.image().partition(key).is_some_and(|state| self.node.core_of(state) == to);
+        is_applied
+            .then_some(())
+            .ok_or_else(|| "the metadata change has not reached this broker yet".to_owned())
     }
 
-    /// Step 6 of all that went since the last time. Where it fails it is done with the next move, or by the next start.
+    /// Runs step 6 for all moves since the last call. If it fails, the next move or restart completes it.
     async fn confirm_moves(self: &Rc<Self>) {
-        let took = self.moves.took.borrow().clone();
-        for core in took {
-            let both = self.call(core, |core| async move { core.shard.checkpoint_both().await }).await;
-            if both != Ok(true) {
+        let targets = self.moves.took.borrow().clone();
+        for core in targets {
+            let checkpointed =
+                self.call(core, |core| async move { core.shard.checkpoint_both().await }).await;
+            if checkpointed != Ok(true) {
                 return;
             }
         }

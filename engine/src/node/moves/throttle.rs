@@ -1,13 +1,14 @@
-//! How fast replicas catch up, where somebody limits it under Kafka's names (`kafka-reassign-partitions --throttle`).
+//! Replication throttles for replicas that are catching up, as set by `kafka-reassign-partitions --throttle`.
 //!
-//! | setting | of | says |
+//! | setting | set on | meaning |
 //! |---|---|---|
-//! | `leader.replication.throttled.rate` | the broker that leads | bytes a second that it gives |
-//! | `leader.replication.throttled.replicas` | the topic | of which partitions on which leaders: `0:1,1:2`, or `*` |
-//! | `follower.replication.throttled.rate` | the broker that follows | bytes a second that it is given |
-//! | `follower.replication.throttled.replicas` | the topic | of which partitions on which followers |
+//! | `leader.replication.throttled.rate` | leader broker | bytes sent per second |
+//! | `leader.replication.throttled.replicas` | topic | partition:leader pairs such as `0:1,1:2`, or `*` |
+//! | `follower.replication.throttled.rate` | follower broker | bytes received per second |
+//! | `follower.replication.throttled.replicas` | topic | partition:follower pairs, or `*` |
 //!
-//! In-sync replicas are never throttled: producers wait for them. A limit is shared by the cores that have new replicas to fill.
+//! In-sync replicas are never throttled, because producers wait for them. Each rate is divided among the cores that are
+//! sending to new replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,33 +19,36 @@ use crate::io::Runtime;
 use crate::metadata::{ConfigResource, Image};
 use crate::node::core::Core;
 
-/// Somebody is given so much at once before it waits: followers are looked at 20 times a second.
+/// The burst allowed before throttling. It matches the interval at which the leader polls its followers.
 const AHEAD: Duration = Duration::from_millis(50);
 
 impl<R: Runtime> Core<R> {
-    /// Whether a replica that another broker has of a partition of this core has to wait for its next records.
+    /// Whether a throttle currently blocks replication of a local partition to the follower on `node`.
     pub(in crate::node) fn is_throttled(&self, node: NodeId, key: PartitionKey) -> bool {
         let now = self.monotonic();
-        let free = self.moves.throttles.free.borrow();
-        let waits = |(side, rate): (Side, u64)| {
-            let after = free.get(&side).filter(|(_, under)| *under == rate);
-            rate == 0 || after.is_some_and(|(free, _)| *free > now.after(AHEAD))
+        let next_send = self.moves.throttles.free.borrow();
+        let is_blocked = |(side, rate): (Side, u64)| {
+            let entry = next_send.get(&side).filter(|(_, charged_rate)| *charged_rate == rate);
+            rate == 0 || entry.is_some_and(|(next_send, _)| *next_send > now.after(AHEAD))
         };
-        self.limits(node, key).into_iter().any(waits)
+        self.limits(node, key).into_iter().any(is_blocked)
     }
 
-    /// It was given so much.
+    /// Charges bytes sent to a follower against its throttles.
     pub(in crate::node) fn note_given(&self, node: NodeId, key: PartitionKey, bytes: usize) {
         let now = self.monotonic();
         for (side, rate) in self.limits(node, key) {
-            let took = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+            let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
             let mut all = self.moves.throttles.free.borrow_mut();
-            let free = all.get(&side).filter(|(_, under)| *under == rate).map_or(now, |(free, _)| *free);
-            all.insert(side, (free.max(now).after(took), rate));
+            let next_send = all
+                .get(&side)
+                .filter(|(_, charged_rate)| *charged_rate == rate)
+                .map_or(now, |(next_send, _)| *next_send);
+            all.insert(side, (next_send.max(now).after(cost), rate));
         }
     }
 
-    /// The limits that hold for it, bytes a second of this core.
+    /// The throttles that apply to a follower, each with this core's share in bytes per second.
     fn limits(&self, node: NodeId, key: PartitionKey) -> Vec<(Side, u64)> {
         let catalog = self.catalog();
         let image = catalog.image();
@@ -62,8 +66,8 @@ impl<R: Runtime> Core<R> {
             return limits;
         }
         if is_listed("leader.replication.throttled.replicas", self.node.id)
-            && let Some(given) = catalog.broker().given("leader.replication.throttled.rate")
-            && let Ok(rate) = given.value.parse()
+            && let Some(setting) = catalog.broker().given("leader.replication.throttled.rate")
+            && let Ok(rate) = setting.value.parse()
         {
             limits.push((Side::Leader, self.share(image, Side::Leader, rate)));
         }
@@ -75,7 +79,7 @@ impl<R: Runtime> Core<R> {
         limits
     }
 
-    /// What this core may give of a limit.
+    /// This core's share of a throttle rate.
     fn share(&self, image: &Image, side: Side, rate: u64) -> u64 {
         let mut shares = self.moves.throttles.shares.borrow_mut();
         if shares.0 != image.position() {
@@ -85,24 +89,25 @@ impl<R: Runtime> Core<R> {
     }
 }
 
-/// What was set for a broker while it ran. What stands in its own file nobody else knows.
+/// A follower's dynamically configured rate. The leader cannot see a rate in the follower's configuration file.
 fn follower_rate(image: &Image, node: NodeId) -> Option<u64> {
     let set = |resource| image.configs(resource)?.get("follower.replication.throttled.rate");
     set(ConfigResource::Broker(node)).or_else(|| set(ConfigResource::AllBrokers))?.parse().ok()
 }
 
-/// How many cores have new replicas to fill: of this broker in all, and of all brokers for each follower.
+/// Counts the cores that send to new replicas: on this broker for the leader throttle, and across the cluster for each
+/// follower throttle.
 fn count_givers(image: &Image, own: NodeId) -> BTreeMap<Side, usize> {
-    let mut givers: BTreeMap<Side, BTreeSet<(NodeId, CoreId)>> = BTreeMap::new();
+    let mut senders: BTreeMap<Side, BTreeSet<(NodeId, CoreId)>> = BTreeMap::new();
     for state in image.unsettled_topics().flat_map(|topic| &topic.partitions) {
         let Some(leader) = state.leader.filter(|_| state.reassignment.is_some()) else { continue };
-        let place = (leader, image.core_on(leader, state));
+        let sender = (leader, image.core_on(leader, state));
         for node in state.adding().into_iter().filter(|node| !state.isr.contains(node)) {
-            givers.entry(Side::Follower(node)).or_default().insert(place);
+            senders.entry(Side::Follower(node)).or_default().insert(sender);
             if leader == own {
-                givers.entry(Side::Leader).or_default().insert(place);
+                senders.entry(Side::Leader).or_default().insert(sender);
             }
         }
     }
-    givers.into_iter().map(|(side, places)| (side, places.len())).collect()
+    senders.into_iter().map(|(side, cores)| (side, cores.len())).collect()
 }

@@ -1,4 +1,4 @@
-//! What a core remembers of partitions that go to other cores or brokers.
+//! A core's state for partition moves, replica removals and replication throttles.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,43 +7,44 @@ use crate::base::{CoreId, Instant, NodeId, PartitionKey};
 use crate::metadata::Position;
 use crate::shard::Withdrawn;
 
-/// Which partitions of a core are to go where. What was asked for last counts.
+/// One core's pending moves and removals. The latest request for a partition replaces earlier ones.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// Those that wait, and the one under way.
+    /// The target core of each queued or running move.
     pub(super) wanted: RefCell<BTreeMap<PartitionKey, CoreId>>,
     pub(super) is_running: Cell<bool>,
-    /// Cores that took some, and whose checkpoints may not both say so yet.
+    /// Cores that received partitions and may not have recorded them in both checkpoints yet.
     pub(super) took: RefCell<BTreeSet<CoreId>>,
-    /// Replicas that went to other brokers, and whose files are here still.
+    /// Replicas that were reassigned to other brokers and whose files still exist.
     pub(super) leaving: RefCell<BTreeMap<PartitionKey, Withdrawn>>,
     pub(super) is_removing: Cell<bool>,
     pub(super) throttles: Throttles,
-    /// The metadata at which somebody has waited in vain for more of it.
+    /// The metadata index at which a wait for a newer leader epoch last timed out.
     pub(super) waited_at: Cell<u64>,
 }
 
 impl Moves {
-    /// Whether a partition is still to go there.
+    /// Whether the move of a partition to this core is still pending.
     pub(super) fn wants(&self, key: PartitionKey, to: CoreId) -> bool {
         self.wanted.borrow().get(&key) == Some(&to)
     }
 }
 
-/// Whose limit holds for copies to replicas that catch up.
+/// Identifies a replication throttle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Side {
-    /// This broker's.
+    /// This broker's limit on bytes sent.
     Leader,
-    /// That of the broker that gets them.
+    /// The given follower's limit on bytes received.
     Follower(NodeId),
 }
 
-/// What one core gives to replicas that catch up.
+/// The state of the replication throttles on one core.
 #[derive(Default)]
 pub(super) struct Throttles {
-    /// When each may go on, by what was given under which limit. Under another one it may at once.
+    /// For each throttle, the earliest time of the next send and the rate used to compute it. Changing the rate cancels
+    /// the wait.
     pub(super) free: RefCell<BTreeMap<Side, (Instant, u64)>>,
-    /// Cores that share each limit, as of this metadata.
+    /// The number of cores that share each throttle, cached for one metadata position.
     pub(super) shares: RefCell<(Position, BTreeMap<Side, usize>)>,
 }

@@ -1,4 +1,4 @@
-//! Keeps a connection to another broker: dials, greets, and begins anew when it ends.
+//! Maintains an outgoing connection to another broker: connects, runs the handshake and reconnects after a failure.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use crate::io::{Address, Network, Runtime};
 use crate::node::core::Core;
 use crate::peer::{Dialling, GreetError, Myself, Protocols, Refusal, Whom};
 
-/// How long a connection and its greeting may take.
+/// The time limit for connecting and completing the handshake.
 pub(crate) const GREETED_WITHIN: Duration = Duration::from_secs(2);
 
-/// How long a broker that cannot be reached is left alone: the first time, and at most. It doubles in between, and a broker
-/// that comes back is found within the last.
+/// The initial reconnect backoff. It doubles up to the maximum, which bounds the time to notice that a broker is back.
 pub(crate) const AGAIN_AFTER: Duration = Duration::from_millis(50);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// The pause after a refusal as a duplicate. It lets a restarted broker replace its predecessor before that one is fenced.
+/// The pause after a refusal as a duplicate. It lets a restarted broker replace its predecessor before that one is
+/// fenced.
 const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
 impl<R: Runtime> Core<R> {
-    /// What this broker says of itself.
+    /// The identity that this broker presents in a handshake.
     pub(super) fn myself(&self, setup: &PeerSetup) -> Myself {
         Myself {
             cluster: Some(self.node.cluster).filter(|cluster| !cluster.is_nil()),
@@ -35,14 +35,14 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    /// Keeps this core connected to a core of another broker from now on.
+    /// Starts maintaining a connection to a core of another broker, unless this core already does.
     pub(in crate::node) fn connect(&self, (node, core): (NodeId, CoreId)) {
         if let Some(dial) = self.peers.dial.get() {
             dial(node, core);
         }
     }
 
-    /// Keeps this core connected to a core of another broker, until that one has left the cluster or this core ends.
+    /// Keeps this core connected to a core of another broker until that broker leaves the cluster or this core stops.
     pub(super) async fn keep_connected<N: Network>(
         self: Rc<Self>,
         network: N,
@@ -50,7 +50,7 @@ impl<R: Runtime> Core<R> {
         (node, core): (NodeId, CoreId),
     ) {
         let outgoing = self.peers.outgoing((node, core));
-        let (mut pause, mut said, mut failures) = (AGAIN_AFTER, None, 0);
+        let (mut backoff, mut last_error, mut failures) = (AGAIN_AFTER, None, 0);
         let mut duplicate = DuplicateRefusals::default();
         while !self.peers.has_ended() {
             let mut addresses = self.addresses_of(&setup, node);
@@ -63,25 +63,26 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             let address: Address = addresses.swap_remove(failures % addresses.len());
-            let whom = Whom { node: Some(node), core };
+            let target = Whom { node: Some(node), core };
             let (connection, nonce) = (self.peers.next_connection(), self.runtime.random_id());
             let secret = setup.secret.clone();
-            let mut dialling = Dialling::new(&self.myself(&setup), secret, self.id, connection, whom, nonce);
+            let mut initiator =
+                Dialling::new(&self.myself(&setup), secret, self.id, connection, target, nonce);
             if self.catalog().image().address(node) == Some(&address) {
-                dialling.expect_member();
+                initiator.expect_member();
             }
-            let greeting = greet(&network, &address, dialling);
-            match self.runtime.limited(GREETED_WITHIN, greeting).await.unwrap_or(Err(Away::Late)) {
-                Ok((link, host)) => {
+            let handshake = greet(&network, &address, initiator);
+            match self.runtime.limited(GREETED_WITHIN, handshake).await.unwrap_or(Err(Away::Late)) {
+                Ok((link, remote)) => {
                     if (self.id, core) == (CoreId(0), CoreId(0)) {
                         tracing::info!(broker = node.0, %address, "connected to another broker");
                     }
-                    let since = self.monotonic();
+                    let connected_at = self.monotonic();
                     outgoing.opened.set(outgoing.opened.get() + 1);
-                    outgoing.protocol.set(host.protocol);
-                    outgoing.window.borrow_mut().open(host.window);
+                    outgoing.protocol.set(remote.protocol);
+                    outgoing.window.borrow_mut().open(remote.window);
                     if core == CoreId(0)
-                        && host.protocol >= Protocols::REPLICA_RECOVERY
+                        && remote.protocol >= Protocols::REPLICA_RECOVERY
                         && let Some(progress) = self.peers.progress_greetings.borrow().get(&node)
                     {
                         outgoing.window.borrow_mut().begin_with(progress.clone());
@@ -89,30 +90,30 @@ impl<R: Runtime> Core<R> {
                     if let Some(greeting) = self.peers.greeting.get().filter(|_| core == CoreId(0)) {
                         outgoing.window.borrow_mut().begin_with(greeting.clone());
                     }
-                    let over = self.tell(&outgoing, &link).await;
+                    let reason = self.tell(&outgoing, &link).await;
                     outgoing.window.borrow_mut().close();
-                    tracing::warn!(broker = node.0, %address, "lost the connection to another broker: {over}");
-                    said = None;
-                    // One that ends as soon as it begins is no better than none.
-                    if self.monotonic().since(since) > AGAIN_AFTER_MAX {
-                        pause = AGAIN_AFTER;
+                    tracing::warn!(broker = node.0, %address, "lost the connection to another broker: {reason}");
+                    last_error = None;
+                    // Keep backing off if connections fail right after they open.
+                    if self.monotonic().since(connected_at) > AGAIN_AFTER_MAX {
+                        backoff = AGAIN_AFTER;
                     }
                 }
-                Err(away) => {
+                Err(error) => {
                     failures += 1;
-                    if matches!(away, Away::Greeting(GreetError::Refused(Refusal::Duplicate(_)))) {
+                    if matches!(error, Away::Greeting(GreetError::Refused(Refusal::Duplicate(_)))) {
                         duplicate.record(&address);
-                        pause = DUPLICATE_RETRY;
+                        backoff = DUPLICATE_RETRY;
                     }
-                    // Once for each cause: it may last for days.
-                    if said.as_ref() != Some(&away) {
-                        tracing::warn!(broker = node.0, %address, "no connection to another broker: {away}");
-                        said = Some(away);
+                    // Log only when the cause changes, because an outage can last for days.
+                    if last_error.as_ref() != Some(&error) {
+                        tracing::warn!(broker = node.0, %address, "failed to connect to another broker: {error}");
+                        last_error = Some(error);
                     }
                 }
             }
-            self.runtime.sleep(pause).await;
-            pause = (pause * 2).min(AGAIN_AFTER_MAX);
+            self.runtime.sleep(backoff).await;
+            backoff = (backoff * 2).min(AGAIN_AFTER_MAX);
         }
         self.peers.kept.borrow_mut().remove(&(node, core));
     }

@@ -1,4 +1,5 @@
-//! Conflicts over a broker id. Cluster id and directory id are copied and lost with the disk, so they cannot settle these alone.
+//! Conflicts over a broker id. Cluster id and directory id are copied and lost with the disk, so they cannot settle
+//! these alone.
 
 use std::collections::BTreeMap;
 
@@ -8,48 +9,49 @@ use crate::metadata::Image;
 use crate::node::process::Node;
 use crate::peer::{Guest, Refusal};
 
-/// After this many refusals as a duplicate, about 15 s, the other process is certainly alive. The connection of a crashed
-/// predecessor is closed within 2 s.
+/// After this many refusals as a duplicate, about 15 s, the other process is certainly alive. The connection of a
+/// crashed predecessor is closed within 2 s.
 const DUPLICATE_REFUSALS_MAX: u32 = 60;
 
-/// Checks an authenticated guest against the registered and connected brokers. Runs on core 0.
-pub(super) fn screen(guest: &Guest, node: &Node, image: &Image, peers: &Peers) -> Option<Refusal> {
-    if !node.cluster.is_nil() && guest.cluster.is_some_and(|cluster| cluster != node.cluster) {
-        go_offline_if_split(guest, node, image);
+/// Checks an authenticated peer against the registered and connected brokers. Runs on core 0.
+pub(super) fn screen(peer: &Guest, node: &Node, image: &Image, peers: &Peers) -> Option<Refusal> {
+    if !node.cluster.is_nil() && peer.cluster.is_some_and(|cluster| cluster != node.cluster) {
+        go_offline_if_split(peer, node, image);
         return Some(Refusal::Cluster(node.cluster));
     }
-    match image.session(guest.node) {
-        Some(session) if session.incarnation == guest.incarnation => return None,
-        Some(session) if !session.is_fenced && session.directory != guest.directory => {
-            return Some(Refusal::Taken(guest.node));
+    match image.session(peer.node) {
+        Some(session) if session.incarnation == peer.incarnation => return None,
+        Some(session) if !session.is_fenced && session.directory != peer.directory => {
+            return Some(Refusal::Taken(peer.node));
         }
         _ => {}
     }
-    let connected = peers.find_guest(guest.node, |other| other.incarnation != guest.incarnation)?;
-    Some(if connected.directory == guest.directory {
-        Refusal::Duplicate(guest.node)
+    let connected = peers.find_guest(peer.node, |other| other.incarnation != peer.incarnation)?;
+    Some(if connected.directory == peer.directory {
+        Refusal::Duplicate(peer.node)
     } else {
-        Refusal::Taken(guest.node)
+        Refusal::Taken(peer.node)
     })
 }
 
-/// A broker that lost its disk while the rest of its cluster was down has created a cluster of its own. Clients of the original
-/// cluster still use its address, so it must stop accepting their records. Its data is kept.
-fn go_offline_if_split(guest: &Guest, node: &Node, image: &Image) {
-    let is_claimed = guest.wants_member && guest.wanted_node == Some(node.id);
+/// A broker that lost its disk while the rest of its cluster was down has created a cluster of its own. Clients of the
+/// original cluster still use its address, so it must stop accepting their records. Its data is kept.
+fn go_offline_if_split(peer: &Guest, node: &Node, image: &Image) {
+    let is_claimed = peer.wants_member && peer.wanted_node == Some(node.id);
     if !is_claimed || image.brokers().any(|(other, _)| other != node.id) || node.standing.lost().is_some() {
         return;
     }
     let reason = format!(
         "the cluster of broker {} has node.id={} registered at this address, but {} holds a separate cluster. This broker is now \
          offline. To rejoin, move that directory aside and restart; to serve its records, restart with another interbroker.listen",
-        guest.node.0, node.id.0, node.data_dir
+        peer.node.0, node.id.0, node.data_dir
     );
     tracing::error!("{reason}");
     node.standing.lose(reason);
 }
 
-/// Addresses that refused this process as a duplicate. A copy that kept dialling would replace the original at its next restart.
+/// Addresses that refused this process as a duplicate. A copy that kept dialling would replace the original at its next
+/// restart.
 #[derive(Default)]
 pub(super) struct DuplicateRefusals(BTreeMap<Address, u32>);
 

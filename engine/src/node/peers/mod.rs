@@ -1,17 +1,18 @@
 //! Connections to the other brokers of the cluster, over [`crate::io::Network`].
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `post` | messages to other brokers and from them, bounded at both ends |
-//! | `greet` | how two brokers greet each other, from either end |
-//! | `dial` | that a connection to a broker is there, and comes back |
-//! | `meet` | which brokers there are, and where |
-//! | `welcome` | who may come in, and to which core |
-//! | `identity` | what happens when two processes claim one broker id |
-//! | `talk` | what goes over a connection, and when it counts as dead |
+//! | `queues` | bounded message queues to and from other brokers |
+//! | `handshake` | both sides of the connection handshake |
+//! | `dial` | opening and reopening outgoing connections |
+//! | `discovery` | the addresses of other brokers |
+//! | `accept` | accepting connections and routing each to its core |
+//! | `identity` | conflicts between two processes with the same broker id |
+//! | `transport` | framing, acknowledgements and detection of dead connections |
 //!
-//! Who dials sends messages, who is dialled acknowledges them: two brokers have a connection for each direction. So neither
-//! needs to know which of two is the one that counts.
+//! Each connection carries messages in one direction: the connecting broker sends, and the accepting broker
+//! acknowledges. Two brokers that connect to each other at the same time therefore need not agree on which connection
+//! to keep.
 
 pub(crate) mod dial;
 pub(crate) mod greet;

@@ -1,4 +1,4 @@
-//! Messages to other brokers and from them. They are bytes here; whoever sends and takes them knows what they mean.
+//! Message queues to and from other brokers. This layer treats messages as opaque bytes.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,20 +11,20 @@ use crate::base::{CoreId, Instant, NodeId, Signal};
 use crate::io::Address;
 use crate::peer::{Guest, Intake, Malformed, Message, Place, Secret, Unsent, Window};
 
-/// What a broker needs to talk to others; the same for all its cores.
+/// The inter-broker configuration, which is the same for all cores.
 #[derive(Clone, Debug)]
 pub struct PeerSetup {
     /// `interbroker.secret`.
     pub secret: Secret,
-    /// Random, new for each life of the process.
+    /// A random id for this run of the broker process.
     pub incarnation: Uuid,
     /// `controller.quorum.voters`, without this broker.
     pub brokers: Vec<(NodeId, Address)>,
-    /// Whether this broker is among them.
+    /// Whether `controller.quorum.voters` lists this broker.
     pub names_itself: bool,
     /// `controller.quorum.bootstrap.servers`. It contains `address` only if the listed brokers are the initial voters.
     pub bootstrap: Vec<Address>,
-    /// Where other brokers reach this one.
+    /// This broker's advertised inter-broker address.
     pub address: Address,
 }
 
@@ -35,39 +35,39 @@ impl PeerSetup {
     }
 }
 
-/// A message that came.
+/// A message received from another broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerMessage {
-    /// The broker that sent it.
+    /// The sending broker.
     pub from: NodeId,
-    /// Its core.
+    /// The sending core.
     pub core: CoreId,
-    /// The life of its process in which it did.
+    /// The sender's incarnation.
     pub incarnation: Uuid,
-    /// What it says.
+    /// The encoded message.
     pub bytes: Bytes,
 }
 
-/// The way to a core of another broker.
+/// The send state for one core of another broker. It persists across reconnects.
 #[derive(Default)]
 pub(crate) struct Outgoing {
-    /// Connections so far.
+    /// The number of connections opened so far.
     pub(crate) opened: Cell<u64>,
-    /// The version of the protocol on the last of them.
+    /// The protocol version negotiated on the latest connection.
     pub(crate) protocol: Cell<u8>,
     pub(crate) window: RefCell<Window>,
     pub(crate) changed: Signal,
 }
 
-/// The way from a core of another broker.
+/// The receive state of a connection from one core of another broker.
 pub(crate) struct Incoming {
     pub(crate) guest: Guest,
     pub(crate) intake: RefCell<Intake>,
-    /// When its last frame came.
+    /// When the last frame was received.
     pub(crate) heard: Cell<Instant>,
-    /// Something may have to be acknowledged.
+    /// Notified when an acknowledgement may be due or the connection must close.
     pub(crate) changed: Signal,
-    /// Another connection took its place, or this broker ends.
+    /// Set when a newer connection replaces this one, or this broker shuts down.
     pub(crate) is_over: Cell<bool>,
 }
 
@@ -84,43 +84,45 @@ impl Incoming {
     }
 }
 
-/// The other brokers, as one core knows them.
+/// One core's connections and message queues to other brokers.
 #[derive(Default)]
 pub struct Peers {
     outgoing: RefCell<BTreeMap<(NodeId, CoreId), Rc<Outgoing>>>,
     incoming: RefCell<BTreeMap<(NodeId, CoreId), Rc<Incoming>>>,
     came: RefCell<VecDeque<(Rc<Incoming>, Bytes)>>,
     changed: Signal,
-    /// Connections that this core has dialled.
+    /// The number of connection attempts that this core has made.
     dialled: Cell<u64>,
     has_ended: Cell<bool>,
-    /// Keeps this core connected to a core of another broker.
+    /// Starts the task that maintains a connection to a core of another broker.
     pub(crate) dial: OnceCell<Box<dyn Fn(NodeId, CoreId)>>,
-    /// To whom it does.
+    /// The remote cores for which a connection task is running.
     pub(crate) kept: RefCell<BTreeSet<(NodeId, CoreId)>>,
-    /// Where brokers that are connected to core 0 take connections, as they say.
+    /// The inter-broker addresses that other brokers have announced to core 0.
     pub(crate) met: RefCell<BTreeMap<NodeId, Address>>,
-    /// What core 0 says first to that of another broker.
+    /// The first message on every connection from core 0 to another broker's core 0. It announces this broker's
+    /// address.
     pub(crate) greeting: OnceCell<Bytes>,
-    /// Follows the greeting: the metadata progress that each broker last reported.
+    /// The second message on such a connection: the metadata progress that the other broker last reported.
     pub(crate) progress_greetings: RefCell<BTreeMap<NodeId, Bytes>>,
 }
 
 impl Peers {
-    /// Sends a message to the core 0 of another broker: up to [`MESSAGE_BYTES_MAX`](crate::peer::MESSAGE_BYTES_MAX). Messages
-    /// arrive in order, each at most once: what is under way when a connection ends is lost.
+    /// Sends a message of up to [`MESSAGE_BYTES_MAX`](crate::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
+    /// Messages arrive in order and at most once. Those in flight when a connection closes are lost.
     ///
     /// # Errors
-    /// Why it was not taken. [`Unsent::Away`] once behind each connection that ended, whether or not there is a new one: what
-    /// was sent before may be lost, and nothing that is sent after that is, until the next one.
+    /// Fails if the message cannot be queued. After each disconnect, one call fails with [`Unsent::Disconnected`] even
+    /// if a new connection is already open. That error is the only sign that earlier messages may be lost; between two
+    /// such errors, delivery has no gaps.
     pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), Unsent> {
         self.send_to((to, CoreId(0)), message.into())
     }
 
-    /// As [`Peers::send`], to any core that this one is [connected](crate::node::Core::connect) to.
+    /// Like [`Peers::send`], for any remote core that this core is [connected](crate::node::Core::connect_to_peer) to.
     ///
     /// # Errors
-    /// As there.
+    /// The errors of [`Peers::send`].
     pub(crate) fn send_to(&self, to: (NodeId, CoreId), message: impl Into<Message>) -> Result<(), Unsent> {
         let outgoing = self.outgoing.borrow().get(&to).cloned().ok_or(Unsent::Away)?;
         outgoing.window.borrow_mut().push(message)?;
@@ -128,7 +130,8 @@ impl Peers {
         Ok(())
     }
 
-    /// The next message that another broker sent to this core. Until it is taken it counts against what that one may send.
+    /// Waits for the next message from another broker. A message counts against its sender's window until it is
+    /// returned here.
     pub async fn receive(&self) -> PeerMessage {
         loop {
             let changed = self.changed.wait();
@@ -139,7 +142,7 @@ impl Peers {
         }
     }
 
-    /// As [`Peers::receive`]; `None` if none is there.
+    /// Like [`Peers::receive`], but returns `None` if no message is queued.
     pub fn try_receive(&self) -> Option<PeerMessage> {
         let (incoming, bytes) = self.came.borrow_mut().pop_front()?;
         incoming.intake.borrow_mut().take();
@@ -148,7 +151,7 @@ impl Peers {
         Some(PeerMessage { from, core, incarnation, bytes })
     }
 
-    /// Brokers to which there is a connection now, by id.
+    /// The brokers to whose core 0 this core has an open connection, sorted by id.
     #[must_use]
     pub fn connected(&self) -> Vec<NodeId> {
         let outgoing = self.outgoing.borrow();
@@ -157,7 +160,7 @@ impl Peers {
         open.map(|((node, _), _)| *node).collect()
     }
 
-    /// Brokers from which there is a connection to this core now, by id.
+    /// The brokers that have an open connection to this core, sorted by id.
     #[must_use]
     pub fn guests(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.incoming.borrow().keys().map(|(node, _)| *node).collect();
@@ -165,16 +168,17 @@ impl Peers {
         nodes
     }
 
-    /// The newest version of the protocol that a broker speaks whose core 0 is connected to this core.
+    /// The highest protocol version that a broker supports, if its core 0 is connected to this core.
     pub(crate) fn protocol_of(&self, node: NodeId) -> Option<u8> {
         self.incoming.borrow().get(&(node, CoreId(0))).map(|incoming| incoming.guest.protocols.last)
     }
 
-    /// Whether this incarnation of a broker is connected to this core, and this core to that broker. Each connection carries
-    /// messages in one direction, so a broker with only one of them can neither replicate nor follow the metadata.
+    /// Whether this incarnation of a broker is connected to this core, and this core to that broker. Each connection
+    /// carries messages in one direction, so a broker with only one of them can neither replicate nor follow the
+    /// metadata.
     pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
         self.connection((node, CoreId(0))) > 0
-            && self.find_guest(node, |guest| guest.incarnation == incarnation).is_some()
+            && self.find_guest(node, |peer| peer.incarnation == incarnation).is_some()
     }
 
     /// A connection from any core of a broker that matches `predicate`.
@@ -186,18 +190,18 @@ impl Peers {
             .find(predicate)
     }
 
-    /// The number of the connection to a core of another broker, from 1 up; 0 while there is none.
+    /// The sequence number of the open connection to a remote core, starting at 1, or 0 if there is none.
     pub(crate) fn connection(&self, to: (NodeId, CoreId)) -> u64 {
         let outgoing = self.outgoing.borrow();
         outgoing.get(&to).filter(|to| to.window.borrow().is_open()).map_or(0, |to| to.opened.get())
     }
 
-    /// The version of the protocol on the last connection to a core of another broker; 0 if there was none.
+    /// The protocol version of the latest connection to a remote core, or 0 if there has been none.
     pub(crate) fn protocol_to(&self, to: (NodeId, CoreId)) -> u8 {
         self.outgoing.borrow().get(&to).map_or(0, |to| to.protocol.get())
     }
 
-    /// The number of the connection from a core of another broker, from 1 up; 0 while there is none.
+    /// The sequence number of the open connection from a remote core, starting at 1, or 0 if there is none.
     pub(crate) fn guest_connection(&self, from: (NodeId, CoreId)) -> u64 {
         self.incoming.borrow().get(&from).map_or(0, |incoming| incoming.guest.connection)
     }
@@ -216,21 +220,22 @@ impl Peers {
         self.dialled.get()
     }
 
-    /// A connection begins to count. `None` if a newer one is there, there are too many, or this broker ends.
-    pub(crate) fn enter(&self, guest: Guest, guests_max: usize, now: Instant) -> Option<Rc<Incoming>> {
+    /// Registers an incoming connection and closes the one that it replaces. Returns `None` if a newer connection
+    /// exists, the limit is reached or the broker is shutting down.
+    pub(crate) fn enter(&self, peer: Guest, incoming_max: usize, now: Instant) -> Option<Rc<Incoming>> {
         if self.has_ended.get() {
             return None;
         }
         let mut incoming = self.incoming.borrow_mut();
-        let key = (guest.node, guest.core);
+        let key = (peer.node, peer.core);
         match incoming.get(&key) {
-            Some(older) if guest.is_newer_than(&older.guest) => older.end(),
+            Some(older) if peer.is_newer_than(&older.guest) => older.end(),
             Some(_) => return None,
-            None if incoming.len() >= guests_max => return None,
+            None if incoming.len() >= incoming_max => return None,
             None => {}
         }
         let new = Rc::new(Incoming {
-            guest,
+            guest: peer,
             intake: RefCell::default(),
             heard: Cell::new(now),
             changed: Signal::new(),
@@ -240,19 +245,19 @@ impl Peers {
         Some(new)
     }
 
-    /// It counts no more.
-    pub(crate) fn leave(&self, gone: &Rc<Incoming>) {
-        let key = (gone.guest.node, gone.guest.core);
+    /// Unregisters an incoming connection, unless a newer one has replaced it.
+    pub(crate) fn leave(&self, closed: &Rc<Incoming>) {
+        let key = (closed.guest.node, closed.guest.core);
         let mut incoming = self.incoming.borrow_mut();
-        if incoming.get(&key).is_some_and(|there| Rc::ptr_eq(there, gone)) {
+        if incoming.get(&key).is_some_and(|current| Rc::ptr_eq(current, closed)) {
             incoming.remove(&key);
         }
     }
 
-    /// A part of a message came.
+    /// Accepts one part of a message, and queues the message once it is complete.
     pub(crate) fn take_in(&self, from: &Rc<Incoming>, place: Place, bytes: Bytes) -> Result<(), Malformed> {
-        let whole = from.intake.borrow_mut().came(place, bytes)?;
-        match whole {
+        let complete = from.intake.borrow_mut().came(place, bytes)?;
+        match complete {
             Some(message) => {
                 self.came.borrow_mut().push_back((from.clone(), message));
                 self.changed.notify();
@@ -262,7 +267,7 @@ impl Peers {
         Ok(())
     }
 
-    /// Ends every connection that others dialled, and takes no more.
+    /// Closes all incoming connections and rejects new ones.
     pub(crate) fn end(&self) {
         self.has_ended.set(true);
         self.incoming.borrow().values().for_each(|incoming| incoming.end());

@@ -1,7 +1,7 @@
-//! What goes over a connection once both sides have greeted, and when it counts as dead.
+//! Sends and receives frames after the handshake, and detects dead connections.
 //!
-//! A connection that carries nothing is probed, since a machine that lost its power, or a cut network, never says that it is
-//! gone. Each direction is watched from both ends.
+//! An idle connection carries heartbeats, because a power failure or network partition does not close the socket. Both
+//! ends of a connection apply the timeout.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -17,30 +17,30 @@ use crate::io::{Link, LinkError, Runtime};
 use crate::node::core::Core;
 use crate::peer::{Frame, Malformed, PART_BYTES_MAX, PART_HEAD_BYTES, part_head};
 
-/// How often who dialled asks whether the other side is there.
+/// How often the connecting broker sends a heartbeat.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
-/// A connection on which nothing is heard for so long is dead. Kafka's brokers notice after 9 s, by their heartbeats to the
-/// controller; a partition without a leader for that long is what a cluster is there to avoid.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// A connection is closed after this long without a frame. Kafka detects a dead broker after 9 s of missed heartbeats,
+/// which leaves partitions without a leader for too long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The longest answer to who dialled, bytes.
+/// The size limit for an acknowledgement frame.
 const ANSWER_BYTES_MAX: usize = 64;
 
-/// Why a connection ended.
+/// The reason that an inter-broker connection closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Over {
     #[error(transparent)]
     Link(#[from] LinkError),
-    #[error("nothing was heard for {SILENT_AFTER:?}")]
+    #[error("no data received for {IDLE_TIMEOUT:?}")]
     Silent,
-    #[error("{0} came")]
+    #[error("protocol error: {0}")]
     Malformed(#[from] Malformed),
-    #[error("another connection took its place")]
+    #[error("replaced by a newer connection")]
     Replaced,
 }
 
-/// The first of these to end; the other is given up.
+/// Returns the output of the future that completes first, and drops the other.
 async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
     let (mut a, mut b) = (pin!(a), pin!(b));
     std::future::poll_fn(|cx| match a.as_mut().poll(cx) {
@@ -51,10 +51,10 @@ async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
 }
 
 impl<R: Runtime> Core<R> {
-    /// Sends what `outgoing` has over a connection, until that ends.
+    /// Sends the messages queued in `outgoing` until the connection closes.
     pub(super) async fn tell(&self, outgoing: &Outgoing, link: &impl Link) -> Over {
-        let (heard, probe) = (Cell::new(self.monotonic()), Cell::new(false));
-        let sends = async {
+        let (last_received, probe) = (Cell::new(self.monotonic()), Cell::new(false));
+        let send_loop = async {
             loop {
                 let changed = outgoing.changed.wait();
                 let next = outgoing.window.borrow_mut().next_part();
@@ -69,36 +69,36 @@ impl<R: Runtime> Core<R> {
                 }
             }
         };
-        let receives = async {
+        let receive_loop = async {
             loop {
                 let frame = link.receive(ANSWER_BYTES_MAX).await?;
-                heard.set(self.monotonic());
+                last_received.set(self.monotonic());
                 let Frame::Ack { through } = Frame::decode(&frame)? else { return Err(Malformed.into()) };
                 outgoing.window.borrow_mut().acknowledged(through)?;
                 outgoing.changed.notify();
             }
         };
-        let watches = async {
+        let watchdog = async {
             loop {
                 self.runtime.sleep(PROBE_EVERY).await;
-                if self.monotonic().since(heard.get()) > SILENT_AFTER {
+                if self.monotonic().since(last_received.get()) > IDLE_TIMEOUT {
                     return Err(Over::Silent);
                 }
                 probe.set(true);
                 outgoing.changed.notify();
             }
         };
-        ended(first(watches, first(receives, sends)).await)
+        ended(first(watchdog, first(receive_loop, send_loop)).await)
     }
 
-    /// Takes in what comes over a connection, until that ends.
+    /// Receives and acknowledges messages until the connection closes.
     pub(super) async fn hear(&self, incoming: &Rc<Incoming>, link: &impl Link) -> Over {
-        let (heard, probed) = (&incoming.heard, Cell::new(false));
-        let receives = async {
+        let (last_received, probed) = (&incoming.heard, Cell::new(false));
+        let receive_loop = async {
             loop {
                 let frame = link.receive(PART_HEAD_BYTES + PART_BYTES_MAX).await?;
-                heard.set(self.monotonic());
-                // Whoever sends fast has the core no longer than others.
+                last_received.set(self.monotonic());
+                // A fast sender must not starve the other tasks on this core.
                 let work = self.begin_work();
                 match Frame::decode(&frame)? {
                     Frame::Part { place, .. } => {
@@ -114,7 +114,7 @@ impl<R: Runtime> Core<R> {
                 self.fair(work).await;
             }
         };
-        let answers = async {
+        let ack_loop = async {
             loop {
                 let changed = incoming.changed.wait();
                 if incoming.is_over.get() {
@@ -129,21 +129,21 @@ impl<R: Runtime> Core<R> {
                 }
             }
         };
-        let watches = async {
+        let watchdog = async {
             loop {
-                // To the moment: a failover begins with this.
-                match SILENT_AFTER.saturating_sub(self.monotonic().since(heard.get())) {
+                // Sleep until the exact deadline, because any delay here adds to the failover time.
+                match IDLE_TIMEOUT.saturating_sub(self.monotonic().since(last_received.get())) {
                     Duration::ZERO => return Err(Over::Silent),
-                    left => self.runtime.sleep(left).await,
+                    remaining => self.runtime.sleep(remaining).await,
                 }
             }
         };
-        ended(first(watches, first(answers, receives)).await)
+        ended(first(watchdog, first(ack_loop, receive_loop)).await)
     }
 }
 
 fn ended(result: Result<std::convert::Infallible, Over>) -> Over {
     match result {
-        Err(over) => over,
+        Err(reason) => reason,
     }
 }

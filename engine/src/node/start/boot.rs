@@ -1,4 +1,5 @@
-//! What core 0 does before the others begin: metadata, and the recovery of partitions that lie with other cores than before.
+//! The startup steps that core 0 runs before the other cores: it opens the metadata and recovers the partitions whose
+//! core has changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,42 +21,42 @@ use crate::node::process::Node;
 use crate::quorum::{Member, Voter};
 use crate::shard::{LossPolicy, OwnJournal, RecoveryError, settle_places};
 
-/// Records of a start that go into one append of the metadata log: about 60 bytes each.
+/// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
 
-/// What every core begins with.
+/// The result of [`boot`], from which the cores are opened.
 pub struct Booted<D: Disk> {
-    /// The process.
+    /// The state shared by all cores.
     pub node: Arc<Node>,
-    /// The cluster.
+    /// The committed cluster metadata.
     pub image: Image,
-    /// What each core recovers from, by number.
+    /// The journal that each core recovers, by core index.
     pub journals: Vec<OwnJournal>,
-    /// For core 0.
+    /// The quorum voter or observer, which core 0 takes.
     pub member: Member<D>,
-    /// Topics that are deleted, and whose files may be there still.
+    /// Deleted topics whose files may still exist.
     pub deleted: Vec<TopicId>,
 }
 
-/// Why a node does not start.
+/// The reason that a broker failed to boot.
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
     /// The metadata cannot be read.
-    #[error("the metadata: {0}{remedy}", remedy = .0.remedy())]
+    #[error("failed to open the metadata: {0}{remedy}", remedy = .0.remedy())]
     Metadata(#[from] OpenError),
     /// The metadata cannot be written.
-    #[error("the metadata: {0}")]
+    #[error("failed to write the metadata: {0}")]
     Append(#[from] AppendError),
-    /// The journals.
+    /// Journal recovery failed.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
 }
 
-/// Opens the metadata, says that this broker starts, and brings every partition to the core that owns it, which then
-/// recovers by itself: see [`open_core`](super::core_up::open_core).
+/// Opens the metadata, records this start and transfers every partition to the core that owns it. Each core then
+/// recovers its own journal in [`open_core`](super::lifecycle::open_core).
 ///
 /// # Errors
-/// See [`BootError`]. Nothing that was acknowledged is lost.
+/// See [`BootError`]. A failed boot does not lose acknowledged records.
 pub async fn boot<D: Disk>(
     setup: &Setup,
     membership: &Membership,
@@ -107,10 +108,10 @@ pub async fn boot<D: Disk>(
         standing: setup.standing.clone(),
     });
     let hosted: Vec<_> = Catalog::new(image.clone(), &node).hosted(&node).collect();
-    // Every change of a partition raises its epoch, one of its core too.
-    let stayed = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
+    // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
+    let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
     let (journals, report) =
-        settle_places(disk, &hosted, setup.cores, stayed, loss_policy(&node, &image), now).await?;
+        settle_places(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
     report.iter().for_each(|report| tell(None, report));
     Ok(Booted { node, image, journals, member, deleted })
 }
@@ -157,7 +158,7 @@ async fn record_start<D: Disk>(
     history
 }
 
-/// What a broker without others tells its metadata: nobody else has partitions that it would move.
+/// Writes the startup records of a cluster's only broker. No other broker has partitions that they could move.
 async fn say_start<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), BootError> {
     let image = voter.image().clone();
     let settings = settings_of(&setup.settings, &image);
@@ -174,7 +175,7 @@ async fn say_start<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), B
     Ok(())
 }
 
-/// The settings with those altered at run time.
+/// The broker's settings with the dynamic overrides applied.
 fn settings_of(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
     let none = BTreeMap::new();
     let all = image.configs(ConfigResource::AllBrokers).unwrap_or(&none);

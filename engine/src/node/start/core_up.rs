@@ -1,4 +1,4 @@
-//! A core recovers, begins and ends.
+//! Recovers, opens and shuts down one core.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,85 +13,86 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::shard::{OwnJournal, RecoveryError, recover};
 
-/// How long a core that ends waits for what it lent.
+/// How long a stopping core waits for other cores to release the buffers that it lent.
 const LOANS_WAIT: Duration = Duration::from_secs(2);
 
-/// Why a core does not begin.
+/// The reason that a core failed to open.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CoreError {
-    /// Its journal cannot be recovered.
+    /// Journal recovery failed.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// Its journal cannot be prepared.
-    #[error("the journal of core {}: {error}", .core.0)]
+    /// The journal could not be opened for writing.
+    #[error("failed to open the journal of core {}: {error}", .core.0)]
     Journal {
-        /// Which core.
+        /// The core that owns the journal.
         core: CoreId,
-        /// The disk's error.
+        /// The I/O error.
         error: DiskError,
     },
-    /// Nobody can say how much space there is.
-    #[error("the data directory: {0}")]
+    /// The free-space check failed.
+    #[error("failed to check free space in the data directory: {0}")]
     Space(DiskError),
 }
 
-/// Brings a core up after [`boot`](super::boot::boot): it recovers its journal, beside the others. Once all of them are up,
-/// requests may come, and [`Core::start_jobs`] makes each go on by itself.
+/// Recovers a core's journal and opens the core, after [`boot`](super::boot::boot). All cores do this concurrently.
+/// Once all are open, the broker can accept requests, and [`Core::start_tasks`] starts the background work.
 ///
 /// # Errors
-/// See [`CoreError`]. Nothing that was acknowledged is lost.
+/// See [`CoreError`]. A failure does not lose acknowledged records.
 pub async fn open_core<R: Runtime>(
     setup: &Arc<Setup>,
-    mut given: Given<R>,
+    mut args: Given<R>,
     journal: OwnJournal,
 ) -> Result<Rc<Core<R>>, CoreError> {
-    let (runtime, core) = (given.runtime.clone(), given.id);
-    let catalog = Catalog::new(given.image.clone(), &given.node);
-    let hosted = catalog.hosted(&given.node);
-    let was_damaged = journal.is_damaged();
-    let (shard, report) = recover(&given.disk, hosted, journal, runtime.now()).await?;
+    let (runtime, core) = (args.runtime.clone(), args.id);
+    let catalog = Catalog::new(args.image.clone(), &args.node);
+    let hosted = catalog.hosted(&args.node);
+    let was_corrupt = journal.is_damaged();
+    let (shard, report) = recover(&args.disk, hosted, journal, runtime.now()).await?;
     tell(Some(core), &report);
     let settings = setup.shard_settings(runtime.is_clock_synchronised());
     let shard =
         shard.open(settings, runtime.now()).await.map_err(|error| CoreError::Journal { core, error })?;
-    // Nobody is served before it is known whether there is space.
+    // The free space must be known before the first request is served.
     shard.read_space(runtime.now()).await.map_err(CoreError::Space)?;
-    let (setup_of, shard_of, apply) = (setup.clone(), shard.clone(), given.apply);
-    given.apply = Box::new(move |settings| {
+    let (shared_setup, shared_shard, apply) = (setup.clone(), shard.clone(), args.apply);
+    args.apply = Box::new(move |settings| {
         apply(settings);
-        shard_of.set_producer_expiration(settings.producer_id_expiration_ms);
-        shard_of.set_retention_check_interval(settings.retention_check_interval_ms);
-        shard_of.set_space_limits(space_limits(settings, setup_of.cores));
-        shard_of.set_cleaner(setup_of.cleaner(settings));
-        shard_of.set_scrub(scrub_limits(settings, setup_of.cores));
+        shared_shard.set_producer_expiration(settings.producer_id_expiration_ms);
+        shared_shard.set_retention_check_interval(settings.retention_check_interval_ms);
+        shared_shard.set_space_limits(space_limits(settings, shared_setup.cores));
+        shared_shard.set_cleaner(shared_setup.cleaner(settings));
+        shared_shard.set_scrub(scrub_limits(settings, shared_setup.cores));
     });
-    let core = Core::new(setup, given, catalog, shard);
-    core.replicas.may_lack.set(was_damaged || report.frames_damaged > 0);
+    let core = Core::new(setup, args, catalog, shard);
+    core.replicas.may_lack.set(was_corrupt || report.frames_damaged > 0);
     core.begin_roles();
     Ok(core)
 }
 
 impl<R: Runtime> Core<R> {
-    /// Gives back what the last broker here left of deleted topics.
+    /// Removes the files of deleted topics that the previous run left on disk.
     pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) {
         if let Err(error) = self.shard.remove_deleted_topics(deleted).await {
-            tracing::warn!(%error, "what is left of deleted topics stays until the next start");
+            tracing::warn!(%error, "failed to remove the files of deleted topics; retrying at the next start");
         }
     }
 
-    /// Ends: what was acknowledged is in its segment, and every file ends where its log does. Nobody is served any more.
+    /// Shuts the core down and stops `tasks`. Afterwards all acknowledged records are in their segments, every file is
+    /// trimmed to the end of its log, and the core serves no more requests.
     ///
     /// # Errors
-    /// The disk's. What was acknowledged is safe in the journal all the same.
-    pub async fn end(&self, jobs: Vec<R::Job>) -> DiskResult<()> {
+    /// Returns the I/O error if closing the shard fails. Acknowledged records remain safe in the journal.
+    pub async fn end(&self, tasks: Vec<R::Job>) -> DiskResult<()> {
         self.peers.end();
-        let give_up = self.monotonic().after(LOANS_WAIT);
-        while !self.loans.is_empty() && self.monotonic() < give_up {
+        let deadline = self.monotonic().after(LOANS_WAIT);
+        while !self.loans.is_empty() && self.monotonic() < deadline {
             self.runtime.sleep(Duration::from_millis(1)).await;
         }
         let closed = self.shard.close(self.runtime.now()).await;
-        for job in jobs {
-            self.runtime.stop(job).await;
+        for task in tasks {
+            self.runtime.stop(task).await;
         }
         closed
     }

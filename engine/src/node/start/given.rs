@@ -1,4 +1,4 @@
-//! What one core is started with.
+//! The arguments for opening one core.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use crate::metadata::Image;
 use crate::node::control::Control;
 use crate::node::process::Node;
 
-/// Puts settings of this broker that were altered while it runs into effect, beyond those of topics.
+/// A callback that puts dynamic broker settings into effect. Topic settings are applied separately.
 pub(crate) type Apply = Box<dyn Fn(&BrokerSettings)>;
 
-/// What one core is started with.
+/// The per-core arguments of [`open_core`](crate::node::open_core).
 pub struct Given<R: Runtime> {
-    /// Runs its jobs.
+    /// Runs the core's tasks.
     pub runtime: R,
-    /// Its disk.
+    /// The core's access to the data directory.
     pub disk: R::Disk,
-    /// Which core.
+    /// The index of the core.
     pub id: CoreId,
-    /// The process.
+    /// The state shared by all cores.
     pub node: Arc<Node>,
-    /// The cluster.
+    /// The cluster metadata at startup.
     pub image: Image,
-    /// Changes of the cluster: for core 0.
+    /// The metadata quorum state, for core 0 only.
     pub control: Option<Control<R>>,
-    /// Puts settings of the process that were altered while it runs into effect: those that no core has.
+    /// Applies the dynamic settings that belong to the process rather than to a core.
     pub apply: Apply,
 }

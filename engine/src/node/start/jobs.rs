@@ -1,4 +1,4 @@
-//! What a core does by itself, from its start to its end: what its shard does, and what nobody but a broker has.
+//! Starts a core's background tasks: those of its shard, and those for acknowledgements, coordinators and auditing.
 
 use std::rc::Rc;
 
@@ -9,24 +9,25 @@ use crate::node::core::Core;
 use crate::{group, txn};
 
 impl<R: Runtime> Core<R> {
-    /// Starts everything that a core does without being asked. [`Core::end`] takes it back.
+    /// Starts the core's background tasks. Pass the returned tasks to [`Core::shut_down`].
     #[must_use]
     pub fn start_jobs(self: &Rc<Self>, setup: &Setup) -> Vec<R::Job> {
         self.host_coordinators();
         for other in (0..self.node.cores).map(CoreId).filter(|&other| other != self.id) {
             self.runtime.spawn(self.clone().append_waiting(other));
         }
-        let mut jobs = self.shard.start_jobs(&self.runtime, setup.tick, look(self.clone(), setup.clone()));
-        jobs.push(self.runtime.start(self.clone().run_acks()));
-        jobs.push(self.runtime.start(self.clone().run_coordinator_clock::<group::Coordinator>()));
-        jobs.push(self.runtime.start(self.clone().run_coordinator_clock::<txn::Coordinator>()));
+        let mut tasks = self.shard.start_jobs(&self.runtime, setup.tick, look(self.clone(), setup.clone()));
+        tasks.push(self.runtime.start(self.clone().run_acks()));
+        tasks.push(self.runtime.start(self.clone().run_coordinator_clock::<group::Coordinator>()));
+        tasks.push(self.runtime.start(self.clone().run_coordinator_clock::<txn::Coordinator>()));
         let audit_topic = self.node.settings.security.audit_topic.clone().filter(|_| !self.node.read_only);
-        jobs.extend(audit_topic.map(|topic| self.runtime.start(self.clone().feed_audit_topic(topic))));
-        jobs
+        tasks.extend(audit_topic.map(|topic| self.runtime.start(self.clone().feed_audit_topic(topic))));
+        tasks
     }
 }
 
-/// Tells the shard what its process knows: whether any core writes, and what became of the data directory.
+/// Returns the tick callback that passes broker-wide state to the shard: whether the broker is idle, and the status of
+/// the data directory.
 fn look<R: Runtime>(core: Rc<Core<R>>, setup: Setup) -> impl FnMut(Now) {
     let mut durable = core.shard.durable();
     move |now| {

@@ -1,13 +1,13 @@
-//! How a node starts and ends.
+//! Broker startup and shutdown.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `setup` | what it is started with |
-//! | `boot` | what core 0 does first: metadata, and partitions that change their core |
-//! | `given` | what one core is started with |
-//! | `core_up` | how each core recovers, begins and ends |
-//! | `told` | what people are told of a recovery |
-//! | `jobs` | what it does by itself in between |
+//! | `setup` | the broker-wide startup configuration |
+//! | `boot` | opening the metadata and relocating partitions, on core 0 |
+//! | `core_args` | the arguments for opening one core |
+//! | `lifecycle` | recovering, opening and shutting down each core |
+//! | `recovery_log` | logging the result of journal recovery |
+//! | `tasks` | starting a core's background tasks |
 
 pub(crate) mod boot;
 pub(crate) mod core_up;

@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! The broker-wide startup configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,36 +14,36 @@ use crate::node::standing::Standing;
 use crate::node::turns::last_write::LastWrite;
 use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits};
 
-/// The same for every core of a process.
+/// The startup configuration and shared state that every core of a broker receives.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The cluster's id, if this start creates it.
     pub cluster: Uuid,
     /// The id of the data directory.
     pub directory: Uuid,
-    /// Whether the last broker here did not stop cleanly.
+    /// Whether the previous run ended in an unclean shutdown.
     pub unclean: bool,
-    /// Where the data lies: an absolute path.
+    /// The absolute path of the data directory.
     pub data_dir: String,
     /// The broker's settings.
     pub settings: BrokerSettings,
-    /// What clients of each listener are told, in the order of the listeners.
+    /// The advertised address of each listener, in listener order.
     pub advertised: Vec<Listener>,
-    /// The listener that shows a node for each core, if there is one.
+    /// The listener that advertises each core as a node, if configured.
     pub direct: Option<CoreDirect>,
-    /// How many cores it runs on, at least 1.
+    /// The number of cores, at least 1.
     pub cores: u16,
-    /// Nothing is taken: see `server.read_only`.
+    /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
     /// See `memory.page_cache_reads`.
     pub caches_reads: bool,
-    /// How often a core learns that time passes.
+    /// The interval of each core's timer tick.
     pub tick: Duration,
-    /// What each core may take.
+    /// The memory and journal limits of each core.
     pub sizes: Sizes,
-    /// What all cores know clients by.
+    /// Authentication and quota state.
     pub clients: Arc<Clients>,
-    /// Whether the data directory is still there.
+    /// Whether the data directory is still present and writable.
     pub standing: Arc<Standing>,
     /// When any core last made records durable.
     pub writes: LastWrite,
@@ -51,38 +51,38 @@ pub struct Setup {
     pub tight_cores: TightCores,
 }
 
-/// Bounds of one core's memory and journal, bytes.
+/// The memory and journal limits of one core.
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
-    /// A journal file once the load asks for it.
+    /// The full size of a journal file, used once the load requires it.
     pub journal_bytes: u64,
-    /// The first journal file.
+    /// The size of the first journal file.
     pub journal_bytes_first: u64,
-    /// Journal files at most.
+    /// The maximum number of journal files.
     pub journal_files: usize,
-    /// What of the journal may lie in the system's memory alone.
+    /// The most journal bytes that may be in the page cache without being flushed.
     pub dirty_bytes_max: u64,
-    /// Buffers for requests that are being received.
+    /// The memory for receive buffers.
     pub receive_bytes: usize,
-    /// What large requests that come at the same time may have together.
+    /// The total memory for large requests that are received concurrently.
     pub requests_bytes_max: usize,
-    /// Copied records of answers that are not sent yet.
+    /// The memory for records copied into unsent responses.
     pub copy_bytes: usize,
-    /// Memory for the keys of a compaction at most, all cores together.
+    /// The memory limit for compaction's key maps, across all cores.
     pub dedupe_bytes_max: u64,
-    /// Closed segments with fewer bytes reach a follower through its journal.
+    /// The smallest closed segment that a follower stores directly. Smaller ones go through its journal.
     pub adopted_bytes_min: u32,
 }
 
 impl Setup {
-    /// Where clients find this broker, by listener.
+    /// The advertised endpoint of each listener.
     #[must_use]
     pub fn endpoints(&self) -> Vec<Endpoint> {
-        let told = self.advertised.iter();
-        told.map(|l| Endpoint { name: l.name.clone(), host: l.host.clone(), port: l.port }).collect()
+        let listeners = self.advertised.iter();
+        listeners.map(|l| Endpoint { name: l.name.clone(), host: l.host.clone(), port: l.port }).collect()
     }
 
-    /// What a core's shard is opened with.
+    /// The settings for opening a core's shard.
     #[must_use]
     pub fn shard_settings(&self, clock_synchronised: bool) -> ShardSettings {
         let scrub = scrub_limits(&self.settings, self.cores);
@@ -104,7 +104,7 @@ impl Setup {
         }
     }
 
-    /// One core's share of compaction.
+    /// One core's share of the log cleaner's resources.
     #[must_use]
     pub fn cleaner(&self, settings: &BrokerSettings) -> CleanerSettings {
         let dedupe_bytes = settings.cleaner.dedupe_bytes.min(self.sizes.dedupe_bytes_max);
@@ -112,13 +112,13 @@ impl Setup {
     }
 }
 
-/// How full the disk may get.
+/// The free-space limits for the data directory.
 #[must_use]
 pub fn space_limits(settings: &BrokerSettings, cores: u16) -> SpaceLimits {
     SpaceLimits { floor: settings.disk_floor_bytes, ballast: settings.disk_ballast_bytes, shards: cores }
 }
 
-/// One core's share of the scrub.
+/// One core's share of the scrubber's read rate, and the scrub interval.
 pub(crate) fn scrub_limits(settings: &BrokerSettings, cores: u16) -> ScrubLimits {
     ScrubLimits {
         bytes_per_second: settings.scrub_bytes_per_second.div_ceil(u64::from(cores)),

@@ -1,12 +1,13 @@
-//! What people are told of a recovery.
+//! Logs the result of journal recovery.
 
 use crate::base::CoreId;
 use crate::shard::RecoveryReport;
 
-/// Tells of a recovery of one core, or of all together.
+/// Logs the recovery of one core, or with `None` the joint recovery of all cores.
 pub(super) fn tell(core: Option<CoreId>, report: &RecoveryReport) {
     let core = core.map(|core| core.0);
     if report.frames > 0 {
+        // `perf/recovery` finds this record by its exact message.
         tracing::info!(
             core,
             journals = report.journals,
@@ -23,7 +24,8 @@ pub(super) fn tell(core: Option<CoreId>, report: &RecoveryReport) {
         tracing::warn!(
             core,
             files = report.journals_kept,
-            "journal files are kept aside for what earlier starts found damaged or unreadable: `ringlog log damage` lists them"
+            "keeping journal files that an earlier start found corrupt or unreadable; list them with `ringlog log \
+             damage`"
         );
     }
     if report.frames_damaged > 0 || !report.partitions_damaged.is_empty() {
@@ -31,7 +33,8 @@ pub(super) fn tell(core: Option<CoreId>, report: &RecoveryReport) {
             core,
             frames = report.frames_damaged,
             partitions = ?report.partitions_damaged,
-            "damage found: these partitions are fenced, their bytes kept"
+            "recovery found corruption; the affected partitions are quarantined and their files are kept. Run \
+             `ringlog log damage` for details"
         );
     }
 }

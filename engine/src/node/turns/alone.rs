@@ -1,29 +1,29 @@
-//! A place for one at a time.
+//! An async lock for tasks on the same core.
 
 use std::cell::Cell;
 
 use crate::base::Signal;
 
-/// Where one is let in at a time.
+/// An async lock that admits one task at a time and holds no data.
 #[derive(Debug, Default)]
 pub struct Alone {
     taken: Cell<bool>,
     left: Signal,
 }
 
-/// Whoever is in, until it is dropped.
+/// Holds a [`LocalLock`] until it is dropped.
 #[derive(Debug)]
 pub struct Inside<'a>(&'a Alone);
 
 impl Alone {
-    /// Waits until nobody is in.
+    /// Waits until the lock is free, and acquires it.
     pub async fn enter(&self) -> Inside<'_> {
         loop {
-            let left = self.left.wait();
+            let released = self.left.wait();
             if !self.taken.replace(true) {
                 return Inside(self);
             }
-            left.await;
+            released.await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! When any core last made records durable: what may wait looks whether it would disturb somebody.
+//! Tracks when any core last made records durable, so that background work can wait until the broker is idle.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use crate::base::Instant;
 
-/// Nobody writes if nobody has for so long.
+/// The broker is idle after this long without a write.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 
-/// Shared by all cores; written and read with their ticks, not per record.
+/// The time of the last durable write on any core. Cores update and read it once per tick, not per record.
 #[derive(Clone, Debug, Default)]
 pub struct LastWrite(Arc<AtomicU64>);
 
 impl LastWrite {
-    /// Records became durable on a core since its last tick.
+    /// Notes that a core has made records durable since its last tick.
     pub fn note(&self, now: Instant) {
         self.0.fetch_max(now.0, Ordering::Relaxed);
     }
 
-    /// Whether no core has noted a write for a second.
+    /// Whether no core has recorded a write in the last second.
     #[must_use]
     pub fn is_quiet(&self, now: Instant) -> bool {
         now.since(Instant(self.0.load(Ordering::Relaxed))) > QUIET_AFTER
@@ -31,14 +31,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_on_any_core_ends_the_quiet_of_all() {
-        let here = LastWrite::default();
-        let there = here.clone();
+    fn a_write_on_any_core_makes_the_broker_busy() {
+        let local = LastWrite::default();
+        let remote = local.clone();
         let at = |ms: u64| Instant(ms * 1_000_000);
-        assert!(here.is_quiet(at(5_000)));
-        there.note(at(5_000));
-        there.note(at(4_000));
-        assert!(!here.is_quiet(at(5_900)));
-        assert!(here.is_quiet(at(6_100)));
+        assert!(local.is_quiet(at(5_000)));
+        remote.note(at(5_000));
+        remote.note(at(4_000));
+        assert!(!local.is_quiet(at(5_900)));
+        assert!(local.is_quiet(at(6_100)));
     }
 }

@@ -1,11 +1,11 @@
-//! Who may go on, and who waits.
+//! Scheduling primitives that determine when a task may proceed.
 //!
-//! | file | decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `alone` | one at a time |
-//! | `places` | work beside the core, a few at a time |
-//! | `queue` | oldest first |
-//! | `last_write` | whether anybody writes |
+//! | `local_lock` | mutual exclusion between the tasks of one core |
+//! | `offload` | concurrency limits for work on worker threads |
+//! | `queue` | first-in, first-out order for waiting tasks |
+//! | `last_write` | detection of an idle broker |
 
 pub(crate) mod alone;
 pub(crate) mod last_write;

@@ -1,24 +1,24 @@
-//! One core's share of the threads beside the cores ([`crate::io::Runtime::aside`]), in turn.
+//! Limits the work that one core offloads to worker threads with [`crate::io::Runtime::aside`].
 //!
-//! | work | at a time, of one core |
+//! | input size | concurrent tasks per core |
 //! |---|---|
-//! | up to [`LARGE_BYTES`] | [`SMALL_PLACES`] |
-//! | above | one, so that giants wait for giants and nobody else for them |
+//! | up to [`LARGE_BYTES`] | [`SMALL_PERMITS`] |
+//! | larger | one, in a separate queue, so that large tasks delay only each other |
 //!
-//! Whoever waits has copied nothing yet: what is held beside a core is bounded by its places.
+//! A task copies its input only after it has a permit, so the permits also bound memory.
 
 use std::cell::Cell;
 
 use super::queue::{Turn, Turns};
 use crate::base::Signal;
 
-/// Pieces of small work that a core has done beside it at a time.
+/// The most small tasks that one core offloads at a time.
 const SMALL_PLACES: usize = 4;
 
-/// Work on more bytes than these is large.
+/// A task with more input than this uses the queue for large tasks.
 const LARGE_BYTES: usize = 1024 * 1024;
 
-/// The places of one core.
+/// One core's permits for offloading work to worker threads.
 #[derive(Debug)]
 pub struct Aside {
     small: Lane,
@@ -32,12 +32,12 @@ struct Lane {
     changed: Signal,
 }
 
-/// A place that is held until it is dropped.
+/// Permission to run one offloaded task. Dropping it releases the permit.
 #[derive(Debug)]
 #[must_use]
 pub struct Place<'a>(&'a Lane);
 
-/// A turn in the queue, given up however the wait ends.
+/// Removes a waiter from the queue when it gets a permit or is cancelled.
 struct Waiting<'a> {
     lane: &'a Lane,
     turn: Option<Turn>,
@@ -45,21 +45,22 @@ struct Waiting<'a> {
 
 impl Default for Aside {
     fn default() -> Aside {
-        let lane = |places| Lane { free: Cell::new(places), turns: Turns::default(), changed: Signal::new() };
-        Aside { small: lane(SMALL_PLACES), large: lane(1) }
+        let pool =
+            |permits| Lane { free: Cell::new(permits), turns: Turns::default(), changed: Signal::new() };
+        Aside { small: pool(SMALL_PLACES), large: pool(1) }
     }
 }
 
 impl Aside {
-    /// A place for work on so many bytes, once all who asked before have had theirs.
+    /// Acquires a permit for a task with `bytes` of input. Each size class is served in arrival order.
     pub async fn place(&self, bytes: usize) -> Place<'_> {
-        let lane = if bytes > LARGE_BYTES { &self.large } else { &self.small };
-        let waiting = Waiting { lane, turn: Some(lane.turns.join()) };
+        let pool = if bytes > LARGE_BYTES { &self.large } else { &self.small };
+        let waiting = Waiting { lane: pool, turn: Some(pool.turns.join()) };
         loop {
-            let changed = lane.changed.wait();
-            if lane.free.get() > 0 && lane.turns.is_next(waiting.turn.as_ref()) {
-                lane.free.set(lane.free.get() - 1);
-                return Place(lane);
+            let changed = pool.changed.wait();
+            if pool.free.get() > 0 && pool.turns.is_next(waiting.turn.as_ref()) {
+                pool.free.set(pool.free.get() - 1);
+                return Place(pool);
             }
             changed.await;
         }
@@ -98,18 +99,20 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_first_is_served_first_and_giants_keep_nobody_else_waiting() {
-        let aside = Aside::default();
-        let giant = poll(pin!(aside.place(LARGE_BYTES + 1))).expect("nobody is there");
-        let (mut second, mut third) = (Box::pin(aside.place(usize::MAX)), Box::pin(aside.place(usize::MAX)));
+    fn permits_are_fifo_and_large_tasks_do_not_block_small_ones() {
+        let limiter = Aside::default();
+        let large = poll(pin!(limiter.place(LARGE_BYTES + 1))).expect("the permit is free");
+        let (mut second, mut third) =
+            (Box::pin(limiter.place(usize::MAX)), Box::pin(limiter.place(usize::MAX)));
         assert!(poll(second.as_mut()).is_none() && poll(third.as_mut()).is_none());
-        let small: Vec<_> = (0..SMALL_PLACES).map(|_| poll(pin!(aside.place(1))).expect("room")).collect();
-        assert!(poll(pin!(aside.place(1))).is_none(), "all places are taken, and that one waits no longer");
+        let small: Vec<_> =
+            (0..SMALL_PLACES).map(|_| poll(pin!(limiter.place(1))).expect("a permit is free")).collect();
+        assert!(poll(pin!(limiter.place(1))).is_none(), "all small permits are held");
         drop(small);
-        assert!(poll(pin!(aside.place(1))).is_some());
-        drop(giant);
+        assert!(poll(pin!(limiter.place(1))).is_some());
+        drop(large);
         assert!(poll(third.as_mut()).is_none(), "the second is next");
         drop(second);
-        assert!(poll(third.as_mut()).is_some(), "who gives up keeps nobody");
+        assert!(poll(third.as_mut()).is_some(), "a cancelled waiter must not block the queue");
     }
 }

@@ -1,22 +1,22 @@
-//! Who waits for room, oldest first: a wake reaches all of them, and the newest as soon as the oldest.
+//! Orders waiting tasks by arrival. A signal wakes all waiters at once, so it cannot provide fairness alone.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-/// A queue of those who wait.
+/// A first-in, first-out queue of waiting tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     queue: RefCell<VecDeque<u64>>,
     last: Cell<u64>,
 }
 
-/// A place in a queue. It is given up by [`Turns::leave`] only.
+/// A position in a [`WaitQueue`]. Dropping it does not free the position; call [`WaitQueue::leave`].
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) struct Turn(u64);
 
 impl Turns {
-    /// The last place.
+    /// Joins the back of the queue.
     pub(crate) fn join(&self) -> Turn {
         let number = self.last.get() + 1;
         self.last.set(number);
@@ -24,7 +24,7 @@ impl Turns {
         Turn(number)
     }
 
-    /// Whether nobody waits longer than who has this place, or wants one.
+    /// Whether `turn` is at the front. With `None`, whether the queue is empty, so that a new task need not wait.
     pub(crate) fn is_next(&self, turn: Option<&Turn>) -> bool {
         self.queue.borrow().front().copied() == turn.map(|turn| turn.0)
     }
@@ -35,7 +35,7 @@ impl Turns {
 
     pub(crate) fn leave(&self, turn: Turn) {
         let mut queue = self.queue.borrow_mut();
-        let at = queue.binary_search(&turn.0).expect("a place is given up once");
+        let at = queue.binary_search(&turn.0).expect("a waiter leaves the queue only once");
         queue.remove(at);
     }
 }
