@@ -1,7 +1,10 @@
-//! Memory that connections use: recycled heap buffers for receives and replies.
+//! Pooled heap buffers for receiving requests and encoding responses.
 //!
-//! Receive buffers are powers of two and charged to a budget while a connection holds them.
-//! Free ones are kept per size, so that a warm broker allocates nothing per request.
+//! Receive buffers have power-of-two sizes and are charged to a budget while a connection holds them. Free buffers
+//! are pooled by size, so a warm broker allocates nothing per request.
+//!
+//! Requests fall into three classes: *small* (up to [`RECEIVE_BYTES_SMALL`]), *large* (up to a quarter of the budget)
+//! and *huge* (anything larger).
 
 use std::cell::{Cell, RefCell};
 
@@ -11,45 +14,48 @@ use super::part::Part;
 use crate::base::Signal;
 use crate::node::turns::queue::{Turn, Turns};
 
-/// The smallest receive buffer, in bytes: what a quiet connection reads with.
+/// The smallest receive buffer, in bytes. Connections with little traffic use this size.
 pub const RECEIVE_BYTES_MIN: usize = 16 * 1024;
 
-/// The largest that is kept for reuse, in bytes.
+/// The largest receive buffer that is pooled for reuse, in bytes.
 const RECEIVE_BYTES_KEPT_MAX: usize = 4 * 1024 * 1024;
 
-/// Budgets of unsent answers above which nobody is answered before slow readers have gone.
+/// Once unsent responses reach this multiple of the budget, the core processes no requests until slow clients have
+/// read their responses or been disconnected.
 const HELD_UP_ABOVE: usize = 4;
 
-/// Receive buffers up to this size, in bytes, find room while larger ones are under way: who sends giants waits
-/// for other giants, and nobody else for them.
+/// The largest receive buffer that counts as small, in bytes. Part of the budget is set aside for small buffers, so
+/// small requests never wait for large ones.
 pub const RECEIVE_BYTES_SMALL: usize = 256 * 1024;
 
 const CLASSES: usize = (RECEIVE_BYTES_KEPT_MAX / RECEIVE_BYTES_MIN).ilog2() as usize + 1;
 
-/// Free receive memory that is kept, in bytes.
+/// The maximum total size of pooled receive buffers, in bytes.
 const FREE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Free reply buffers that are kept, and the largest of them in bytes.
+/// The maximum number of pooled response buffers.
 const REPLIES_KEPT_MAX: usize = 512;
 
+/// The largest response buffer that is pooled, in bytes.
 const REPLY_BYTES_KEPT_MAX: usize = 16 * 1024;
 
-/// Free lists of a reply's parts that are kept, and the longest of them.
+/// The maximum number of pooled response part lists.
 const PARTS_KEPT_MAX: usize = 128;
 
+/// The largest capacity of a pooled part list.
 const PARTS_IN_LIST_MAX: usize = 512;
 
-/// One core's receive and reply memory.
+/// One core's buffer pools and memory accounting for requests and responses.
 pub struct Buffers<P> {
     budget: usize,
-    /// In buffers up to [`RECEIVE_BYTES_SMALL`].
+    /// Bytes held in buffers of up to [`RECEIVE_BYTES_SMALL`].
     small: Cell<usize>,
-    /// Set aside for requests above that, whole.
+    /// Reservations for large requests. Each one covers the whole request.
     large: Lane,
-    /// The same for requests above a quarter of the budget. They come beside it, so that nobody else waits for them
-    /// however slow their links are.
+    /// Reservations for huge requests. These are outside the budget, so a huge request on a slow link cannot delay
+    /// smaller requests.
     giant: Lane,
-    /// Bytes of such requests at a time; one alone may be larger.
+    /// The limit on bytes reserved for huge requests. A single request may exceed it.
     giants_max: usize,
     free_bytes: Cell<usize>,
     free: RefCell<[Vec<Vec<u8>>; CLASSES]>,
@@ -60,14 +66,14 @@ pub struct Buffers<P> {
     parts: RefCell<Vec<Vec<Part<P>>>>,
 }
 
-/// Requests that share room, and who waits for some.
+/// The bytes reserved for one size class of requests, and the connections waiting for a reservation.
 #[derive(Default)]
 struct Lane {
     held: Cell<usize>,
     turns: Turns,
 }
 
-/// A place in the queue of those who wait for room for a large request.
+/// A connection's position in the queue for a large or huge receive reservation.
 #[derive(Debug)]
 #[must_use]
 pub struct ReceivePlace {
@@ -85,8 +91,8 @@ fn is_large(bytes: usize) -> bool {
 }
 
 impl<P> Buffers<P> {
-    /// Memory of which at most `budget` bytes are held by connections at a time for what they receive, and
-    /// about as many for answers that nobody reads.
+    /// Creates pools that let connections hold `budget` bytes of receive buffers, and about as many bytes of unsent
+    /// responses.
     #[must_use]
     pub fn new(budget: usize) -> Buffers<P> {
         Buffers {
@@ -105,15 +111,17 @@ impl<P> Buffers<P> {
         }
     }
 
-    /// Lets in more than one request above a quarter of the budget, as long as they have `bytes` together.
+    /// Admits several huge requests (above a quarter of the budget) at once, up to `bytes` in total.
     #[must_use]
     pub fn with_giants(self, bytes: usize) -> Buffers<P> {
         Buffers { giants_max: bytes, ..self }
     }
 
-    /// A buffer of at least `bytes`, rounded up to a power of two. One up to [`RECEIVE_BYTES_SMALL`] is given while
-    /// all that is held stays within the budget, or all such buffers within a quarter of it; else `None`. A
-    /// larger one is for whoever has set room aside ([`Buffers::set_aside`]).
+    /// Returns a receive buffer of at least `bytes`, rounded up to a power of two.
+    ///
+    /// A buffer of up to [`RECEIVE_BYTES_SMALL`] is granted if total use stays within the budget, or small buffers
+    /// stay within a quarter of it. Otherwise the result is `None`. For a larger buffer, the caller must already hold
+    /// a reservation from [`Buffers::reserve`].
     pub fn take(&self, bytes: usize) -> Option<Vec<u8>> {
         let bytes = bytes.max(RECEIVE_BYTES_MIN).next_power_of_two();
         if !is_large(bytes) {
@@ -132,7 +140,7 @@ impl<P> Buffers<P> {
         Some(vec![0; bytes])
     }
 
-    /// Takes a buffer back.
+    /// Returns a receive buffer to the pool.
     pub fn give(&self, buf: Vec<u8>) {
         let bytes = buf.len();
         if !is_large(bytes) {
@@ -151,94 +159,105 @@ impl<P> Buffers<P> {
         bytes > self.budget / 4
     }
 
-    fn lane(&self, giant: bool) -> &Lane {
-        if giant { &self.giant } else { &self.large }
+    fn lane(&self, huge: bool) -> &Lane {
+        if huge { &self.giant } else { &self.large }
     }
 
-    /// Sets room aside for a request of `need` bytes, by one who has `own` set aside already. That is all of it, so
-    /// that two never wait for each other half way. The only one is let in whatever its size. Another is while those above
-    /// a quarter of the budget stay within their bound, or all that is held but them within three quarters of it. What is set aside now, or `None`: then `own` still is, and `place`
-    /// is one in the queue of those who wait, to be given up with [`Buffers::leave`] by who waits no longer. Nobody
-    /// overtakes, but for those who have room already: others wait for it.
-    pub fn set_aside(&self, place: &mut Option<ReceivePlace>, own: usize, need: usize) -> Option<usize> {
-        let bytes = need.max(own).next_power_of_two();
-        let giant = self.is_giant(bytes);
-        let lane = self.lane(giant);
-        let owned = if self.is_giant(own) == giant { own } else { 0 };
-        let others = lane.held.get() - owned;
-        let fits = match giant {
+    /// Reserves memory for a request of `need` bytes, replacing the caller's existing reservation of `reserved`
+    /// bytes. The whole request is reserved at once, so two partly received requests cannot deadlock.
+    ///
+    /// A request that is the only one in its size class is always admitted. Otherwise huge requests must stay within
+    /// their limit, and small and large ones within three quarters of the budget. Admission is FIFO, except that a
+    /// caller with a reservation in the same class skips the queue, because the queue is waiting for that memory.
+    ///
+    /// Returns the size of the new reservation. On `None` the existing reservation remains and `waiter` holds a queue
+    /// position, which a caller that stops waiting must release with [`Buffers::leave_queue`].
+    pub fn set_aside(
+        &self,
+        waiter: &mut Option<ReceivePlace>,
+        reserved: usize,
+        need: usize,
+    ) -> Option<usize> {
+        let bytes = need.max(reserved).next_power_of_two();
+        let huge = self.is_giant(bytes);
+        let class = self.lane(huge);
+        let reserved_in_class = if self.is_giant(reserved) == huge { reserved } else { 0 };
+        let others = class.held.get() - reserved_in_class;
+        let fits = match huge {
             true => others + bytes <= self.giants_max,
             false => self.small.get() + others + bytes <= self.budget / 4 * 3,
         };
         let fits = fits || others == 0;
-        if !fits || (owned == 0 && !lane.turns.is_next(place.as_ref().map(|place| &place.turn))) {
-            place.get_or_insert_with(|| ReceivePlace { turn: lane.turns.join(), giant });
+        if !fits
+            || (reserved_in_class == 0 && !class.turns.is_next(waiter.as_ref().map(|waiter| &waiter.turn)))
+        {
+            waiter.get_or_insert_with(|| ReceivePlace { turn: class.turns.join(), giant: huge });
             return None;
         }
-        self.leave(place);
-        self.free(own);
-        lane.held.set(others + bytes);
+        self.leave(waiter);
+        self.free(reserved);
+        class.held.set(others + bytes);
         Some(bytes)
     }
 
-    /// Gives up a place in the queue of [`Buffers::set_aside`].
-    pub fn leave(&self, place: &mut Option<ReceivePlace>) {
-        if let Some(ReceivePlace { turn, giant }) = place.take() {
-            self.lane(giant).turns.leave(turn);
+    /// Releases a queue position obtained from [`Buffers::reserve`].
+    pub fn leave(&self, waiter: &mut Option<ReceivePlace>) {
+        if let Some(ReceivePlace { turn: position, giant: huge }) = waiter.take() {
+            self.lane(huge).turns.leave(position);
             self.room.notify();
         }
     }
 
-    /// The request came whole, or never will.
-    pub fn free(&self, own: usize) {
-        if own > 0 {
-            let held = &self.lane(self.is_giant(own)).held;
-            held.set(held.get() - own);
+    /// Releases a reservation after its request was fully received or abandoned.
+    pub fn free(&self, reserved: usize) {
+        if reserved > 0 {
+            let held = &self.lane(self.is_giant(reserved)).held;
+            held.set(held.get() - reserved);
             self.room.notify();
         }
     }
 
-    /// Ends when a buffer or what was set aside came back.
+    /// Waits until a buffer or a reservation is released.
     pub async fn room(&self) {
         self.room.wait().await;
     }
 
-    /// Bytes that connections hold.
+    /// Returns the bytes of receive memory that connections hold or have reserved.
     #[must_use]
     pub fn held(&self) -> usize {
         self.small.get() + self.large.held.get() + self.giant.held.get()
     }
 
-    /// Whether so much of what large requests leave to small ones is held that slow senders must go. A large one
-    /// alone is no reason: then nobody waits for it.
+    /// Returns whether slow senders should be disconnected because small buffers use more than three quarters of the
+    /// memory available to them. A large request alone does not cause pressure, since it blocks no small request.
     #[must_use]
     pub fn is_tight(&self) -> bool {
-        let room = self.budget.saturating_sub(self.large.held.get()).max(self.budget / 4);
-        self.small.get() > room / 4 * 3
+        let available = self.budget.saturating_sub(self.large.held.get()).max(self.budget / 4);
+        self.small.get() > available / 4 * 3
     }
 
-    /// Whether somebody waits for the room that a request of so many bytes takes.
+    /// Returns whether any connection is waiting for a reservation in the size class of `bytes`.
     #[must_use]
     pub fn is_awaited(&self, bytes: usize) -> bool {
         !self.lane(self.is_giant(bytes.next_power_of_two())).turns.is_empty()
     }
 
-    /// Whether nobody else has such room.
+    /// Returns whether the caller's reservation of `bytes` is the only one in its size class.
     #[must_use]
     pub fn is_alone(&self, bytes: usize) -> bool {
         let bytes = bytes.next_power_of_two();
         self.lane(self.is_giant(bytes)).held.get() <= bytes
     }
 
-    /// Bytes of answers were encoded. Log memory that they lend is not counted here.
+    /// Accounts for newly encoded response bytes. Record bytes that the response references are not counted here.
     pub(crate) fn answered(&self, bytes: usize) {
         self.unsent.set(self.unsent.get() + bytes);
     }
 
-    /// Bytes of answers were sent or dropped.
+    /// Accounts for response bytes that were sent or dropped.
     pub(crate) fn sent(&self, bytes: usize) {
         let before = self.unsent.get();
-        let now = before.checked_sub(bytes).expect("only what was answered is sent");
+        let now = before.checked_sub(bytes).expect("sent bytes exceed the bytes counted as unsent");
         self.unsent.set(now);
         let fell_below = |limit: usize| before >= limit && now < limit;
         if fell_below(self.budget) || fell_below(HELD_UP_ABOVE * self.budget) {
@@ -246,36 +265,37 @@ impl<P> Buffers<P> {
         }
     }
 
-    /// Whether a connection with so many bytes unsent may have another request worked on. Above the budget only
-    /// one that has none, above [`HELD_UP_ABOVE`] times the budget nobody.
+    /// Returns whether a connection with `unsent` response bytes may have another request processed. While the core's
+    /// total exceeds the budget, only connections with nothing unsent may. From [`UNSENT_HARD_LIMIT_FACTOR`] times
+    /// the budget, no connection may.
     pub(crate) fn has_room_for_answer(&self, unsent: usize) -> bool {
         let limit = if unsent == 0 { HELD_UP_ABOVE * self.budget } else { self.budget };
         self.unsent.get() < limit
     }
 
-    /// Ends when less is unsent than was, or a connection was closed.
+    /// Waits until the unsent bytes drop below one of the two limits, or a connection closes.
     pub(crate) async fn unsent_fell(&self) {
         self.unsent_fell.wait().await;
     }
 
-    /// A connection was closed: whoever waits for it looks again.
+    /// Wakes waiting tasks so that each can check whether its connection has closed.
     pub(crate) fn closed(&self) {
         self.unsent_fell.notify();
     }
 
-    /// Whether so many answers wait that slow readers must go.
+    /// Returns whether so many response bytes are unsent that slow clients should be disconnected.
     #[must_use]
     pub fn is_full_of_answers(&self) -> bool {
         self.unsent.get() > self.budget / 4 * 3
     }
 
-    /// An empty writer for a reply.
+    /// Returns an empty writer for encoding a response.
     #[must_use]
     pub fn writer(&self) -> Writer {
         self.replies.borrow_mut().pop().unwrap_or_else(|| Writer::with_buffer(Vec::with_capacity(256)))
     }
 
-    /// Takes a writer back.
+    /// Returns a writer to the pool.
     pub fn give_writer(&self, mut writer: Writer) {
         let mut replies = self.replies.borrow_mut();
         if writer.head().len() <= REPLY_BYTES_KEPT_MAX && replies.len() < REPLIES_KEPT_MAX {
@@ -286,12 +306,12 @@ impl<P> Buffers<P> {
 }
 
 impl<P> Buffers<P> {
-    /// An empty list for a reply's parts.
+    /// Returns an empty list for the parts of a response.
     pub(crate) fn parts(&self) -> Vec<Part<P>> {
         self.parts.borrow_mut().pop().unwrap_or_default()
     }
 
-    /// Takes a list back; what its parts hold ends here.
+    /// Returns a part list to the pool and releases the record bytes that it references.
     pub(crate) fn give_parts(&self, mut list: Vec<Part<P>>) {
         list.clear();
         let mut parts = self.parts.borrow_mut();
@@ -306,12 +326,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_budget_holds_and_a_returned_buffer_is_reused() {
+    fn budget_is_enforced_and_buffers_are_reused() {
         let buffers = Buffers::<Vec<u8>>::new(64 * 1024);
         let a = buffers.take(1).unwrap();
         let b = buffers.take(30 * 1024).unwrap();
         assert_eq!((a.len(), b.len()), (16 * 1024, 32 * 1024));
-        assert!(buffers.take(32 * 1024).is_none(), "48 KiB are held of 64");
+        assert!(buffers.take(32 * 1024).is_none(), "48 of 64 KiB are in use");
         let at = b.as_ptr();
         buffers.give(b);
         let again = buffers.take(32 * 1024).unwrap();
@@ -320,20 +340,20 @@ mod tests {
     }
 
     #[test]
-    fn nobody_but_giants_waits_for_giants() {
+    fn huge_requests_block_only_other_huge_requests() {
         let buffers = Buffers::<Vec<u8>>::new(4 << 20).with_giants(6 << 20);
         let (mut first, mut second, mut third, mut other) = (None, None, None, None);
-        let grown = buffers.set_aside(&mut first, 0, 1 << 20).expect("room");
-        let first = buffers.set_aside(&mut first, grown, 3 << 20).expect("the only giant");
+        let grown = buffers.set_aside(&mut first, 0, 1 << 20).expect("the budget is unused");
+        let first = buffers.set_aside(&mut first, grown, 3 << 20).expect("the only huge request is admitted");
         assert!(first == 4 << 20 && buffers.is_alone(first));
-        let second = buffers.set_aside(&mut second, 0, 2 << 20).expect("they may have 6 MiB");
+        let second = buffers.set_aside(&mut second, 0, 2 << 20).expect("huge requests may total 6 MiB");
         assert_eq!(buffers.set_aside(&mut third, 0, 2 << 20), None);
         assert!(buffers.is_awaited(second) && !buffers.is_awaited(1 << 20) && !buffers.is_alone(second));
-        let large = buffers.set_aside(&mut other, 0, 1 << 20).expect("the budget is for the others");
-        let small = buffers.take(256 * 1024).expect("the same");
+        let large = buffers.set_aside(&mut other, 0, 1 << 20).expect("huge requests do not block large ones");
+        let small = buffers.take(256 * 1024).expect("huge requests do not block small ones");
         assert!(!buffers.is_tight());
         buffers.free(first);
-        let third = buffers.set_aside(&mut third, 0, 2 << 20).expect("a giant is gone");
+        let third = buffers.set_aside(&mut third, 0, 2 << 20).expect("a huge reservation was released");
         assert!(!buffers.is_awaited(third));
         [second, third, large].into_iter().for_each(|bytes| buffers.free(bytes));
         buffers.give(small);
@@ -341,33 +361,33 @@ mod tests {
     }
 
     #[test]
-    fn large_requests_leave_a_quarter_to_the_small() {
+    fn large_requests_leave_a_quarter_of_the_budget_for_small_ones() {
         let buffers = Buffers::<Vec<u8>>::new(4 << 20);
-        let mut places = [None, None, None, None];
-        let large = places.each_mut().map(|place| buffers.set_aside(place, 0, 1 << 20));
+        let mut waiters = [None, None, None, None];
+        let large = waiters.each_mut().map(|waiter| buffers.set_aside(waiter, 0, 1 << 20));
         assert_eq!(large, [Some(1 << 20), Some(1 << 20), Some(1 << 20), None]);
         let small: Vec<Vec<u8>> = std::iter::from_fn(|| buffers.take(256 * 1024)).collect();
         assert_eq!((small.len(), buffers.held()), (4, 4 << 20));
         assert!(buffers.is_tight());
         small.into_iter().for_each(|buf| buffers.give(buf));
-        buffers.leave(&mut places[3]);
+        buffers.leave(&mut waiters[3]);
         large.into_iter().flatten().for_each(|bytes| buffers.free(bytes));
     }
 
     #[test]
-    fn who_waits_for_room_is_not_overtaken() {
+    fn reservations_are_granted_in_fifo_order() {
         let buffers = Buffers::<Vec<u8>>::new(1 << 20).with_giants(3 << 20);
-        let (mut first, mut waits, mut late) = (None, None, None);
-        let held = buffers.set_aside(&mut first, 0, 2 << 20).expect("room");
-        assert_eq!(buffers.set_aside(&mut waits, 0, 2 << 20), None);
-        assert_eq!(buffers.set_aside(&mut late, 0, 512 * 1024), None, "it would fit, and is not first");
+        let (mut first, mut waiting, mut late) = (None, None, None);
+        let held = buffers.set_aside(&mut first, 0, 2 << 20).expect("the budget is unused");
+        assert_eq!(buffers.set_aside(&mut waiting, 0, 2 << 20), None);
+        assert_eq!(buffers.set_aside(&mut late, 0, 512 * 1024), None, "fits, but is not first in the queue");
         buffers.free(held);
         assert_eq!(buffers.set_aside(&mut late, 0, 512 * 1024), None);
-        let held = buffers.set_aside(&mut waits, 0, 2 << 20).expect("its turn");
-        let small = buffers.set_aside(&mut late, 0, 512 * 1024).expect("its turn");
-        assert_eq!(buffers.set_aside(&mut waits, 0, 1 << 20), None);
-        buffers.leave(&mut waits);
-        assert!(!buffers.is_awaited(1 << 20), "the last that waited gave up");
+        let held = buffers.set_aside(&mut waiting, 0, 2 << 20).expect("first in the queue");
+        let small = buffers.set_aside(&mut late, 0, 512 * 1024).expect("first in the queue");
+        assert_eq!(buffers.set_aside(&mut waiting, 0, 1 << 20), None);
+        buffers.leave(&mut waiting);
+        assert!(!buffers.is_awaited(1 << 20), "the last waiter left the queue");
         buffers.free(held + small);
     }
 }

@@ -1,4 +1,4 @@
-//! What a node knows of a connection, and what understands its frames.
+//! Client identity, and the [`Service`] trait through which the network layer delivers request frames.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -14,76 +14,77 @@ use crate::node::connection::piece::Piece;
 use crate::node::measure::counters::Reason;
 use crate::security::Who;
 
-/// The other end of a connection.
+/// The client at the remote end of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Client {
-    /// Where it is.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// Index of the listener that accepted it.
+    /// The index of the listener that accepted the connection.
     pub listener: usize,
-    /// When its connection last came from another core.
+    /// When the connection last migrated from another core.
     pub moved: Option<Instant>,
-    /// Who it has proved to be.
+    /// The client's identity, if it has been established.
     pub known: Option<Known>,
 }
 
-/// Who a client has proved to be: by its certificate, or by a login.
+/// A client's identity, established by its TLS certificate or by SASL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Known {
-    /// Who.
+    /// The client's principal and address.
     pub who: Who,
-    /// How it logged in.
+    /// The SASL mechanism, if the client authenticated with SASL.
     pub mechanism: Option<Mechanism>,
 }
 
-/// A connection on its way to another core. Nothing that it asked for is unanswered.
+/// A connection that is migrating to another core. It has no outstanding responses.
 #[derive(Debug)]
 pub struct Moving<R: Runtime> {
-    /// Its socket.
+    /// The connection's socket.
     pub socket: R::Socket,
-    /// Its other end.
+    /// The connected client.
     pub client: Client,
-    /// What was received and not worked on: a whole frame, and what came after it.
+    /// Bytes received but not yet processed: one complete frame and anything after it.
     pub received: Vec<u8>,
 }
 
-/// What became of a frame.
+/// The result of passing a request frame to [`Service::handle`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Handled {
-    /// It is answered, or will be.
+    /// This core accepted the request. Its response is either queued or will be completed later.
     Here,
-    /// Nothing: it had better be worked on by that core, with all that follow it.
+    /// The request was not processed. The connection should migrate to the given core, which will handle this request
+    /// and all later ones.
     BelongsTo(CoreId),
 }
 
-/// What understands frames.
+/// Processes request frames on behalf of the network layer.
 #[expect(async_fn_in_trait, reason = "one thread serves a connection; no future needs Send")]
 pub trait Service<R: Runtime>: Clone + 'static {
-    /// What is remembered of one connection.
+    /// Per-connection state.
     type Session: 'static;
 
-    /// A connection has just come: how long it waits before it is heard. `None`: it is closed, for too many come.
+    /// Applies connection rate limits to a new connection. Returns how long to wait before reading from it, or `None`
+    /// if it must be closed.
     fn admit(&self, peer: SocketAddr) -> Option<Duration>;
 
-    /// A connection begins, or comes from another core.
+    /// Creates the state for a new connection, or for one that migrated from another core.
     fn open(&self, client: Client) -> Self::Session;
 
-    /// Who the client has proved to be by now: another core opens it as that.
+    /// Returns the client's current identity, so that it can be carried over when the connection migrates.
     fn known(&self, session: &Self::Session) -> Option<Known>;
 
-    /// Whether it has yet to log in: strangers may send little, and have little time.
+    /// Returns whether the client still has to authenticate. Until it does, stricter size limits and timeouts apply.
     fn is_stranger(&self, session: &Self::Session) -> bool;
 
-    /// The answer to a frame of `len` bytes, which is above the limit and of which only the beginning is here. It is
-    /// sent once the rest has come and was thrown away. `None` if there is none: then the connection is closed.
+    /// Builds the error response to an oversized frame of `len` bytes, of which only the prefix `start` was received.
+    /// The caller sends it after reading and discarding the rest. On `None` the caller closes the connection.
     fn refusal(&self, start: &[u8], len: usize, out: &Outbox<Piece<R>>) -> Option<Reply<Piece<R>>>;
 
-    /// Works on one frame: reserves a slot, or none if the request has no reply, and completes it
-    /// now or later. Returning starts the next frame, so work that must keep its order is done
-    /// before.
+    /// Processes one request frame. Unless the request has no response, this reserves an outbox slot and completes it
+    /// now or later. The next frame is processed when this returns, so order-sensitive work must be done by then.
     ///
     /// # Errors
-    /// The reason to close the connection. Replies reserved before still leave.
+    /// Returns the reason to close the connection. Responses in slots that are already reserved are still sent.
     async fn handle(
         &self,
         session: &mut Self::Session,
@@ -91,6 +92,6 @@ pub trait Service<R: Runtime>: Clone + 'static {
         out: &Rc<Outbox<Piece<R>>>,
     ) -> Result<Handled, Reason>;
 
-    /// Sends a connection to another core.
-    fn send(&self, to: CoreId, moving: Moving<R>);
+    /// Migrates a connection to core `to`.
+    fn send(&self, to: CoreId, connection: Moving<R>);
 }

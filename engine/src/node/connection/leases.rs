@@ -1,4 +1,4 @@
-//! The charge on memory that replies hold: of the log, and for copies of it.
+//! Accounting for the record bytes that Fetch responses hold until they are sent: pinned log memory and heap copies.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -8,19 +8,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::base::Signal;
 use crate::node::turns::queue::{Turn, Turns};
 
-/// How many cores are short of memory for reads. A reader that stops holds the memory of every core that lent to
-/// it, so all must know. Written when a core's memory becomes short or no longer is, not per reply.
+/// Counts the cores' read-memory budgets that are nearly exhausted.
+///
+/// A stalled consumer pins memory on every core that lent it buffers, so all cores need to see the pressure. The
+/// counter is written only when a budget crosses its threshold, not for each response.
 #[derive(Clone, Debug, Default)]
 pub struct TightCores(Arc<AtomicUsize>);
 
-/// Memory that the replies of one core may hold until they are sent. A core has two budgets:
+/// Limits the memory that one core's responses may hold until they are sent. Each core has two budgets:
 ///
-/// | budget | memory | who finds none |
+/// | Budget | Covers | When it is exhausted |
 /// |---|---|---|
-/// | log | of the log itself: batches in memory, sent from where they lie, and what was lent to other cores | copies |
-/// | copies | of the heap, for all other records of an answer | waits, oldest first |
+/// | log | log buffers that are sent without copying or lent to other cores | records are copied |
+/// | copies | heap copies of all other records in a response | fetches wait in FIFO order |
 ///
-/// Soft: a fetch asks what it may take, and a single batch larger than that still comes whole.
+/// The limit is soft: a single batch that exceeds a fetch's allowance is still returned in full.
 #[derive(Debug)]
 pub struct LeaseBudget {
     limit: usize,
@@ -30,89 +32,89 @@ pub struct LeaseBudget {
     tight_cores: TightCores,
 }
 
-/// The least log memory that a reply may keep while anything is left, in bytes.
+/// The minimum allowance of log memory per response while any budget remains, in bytes.
 const LOG_BYTES_MIN: usize = 32 * 1024;
 
-/// One reply keeps at most this part of the log memory that is left (one over this number).
+/// One response may pin at most `1 / LOG_SHARE` of the remaining log budget.
 const LOG_SHARE: usize = 4;
 
-/// One reply keeps at most so much memory that was read into from the disk, in bytes: enough for 1 MiB of records, whose
-/// first and last page hold others too.
+/// The most disk read buffer memory that one response may pin, in bytes. This fits 1 MiB of records plus the
+/// unrelated data in their first and last pages.
 const FROM_DISK_BYTES_MAX: usize = 1536 * 1024;
 
-/// An answer up to this size, in bytes, is given room while there is any. Larger ones leave [`SMALL_SHARE`] of the
-/// budget to such, and half of the rest to each other: readers that stop leave room for those that do not.
+/// A response of up to this many bytes is admitted whenever it fits. A larger one gets at most half of what remains
+/// beyond the [`SMALL_SHARE`] reserve, so stalled consumers leave memory for active ones.
 const SMALL_BYTES: usize = 256 * 1024;
 
-/// This part of the memory for copies (one over this number) is for small answers alone.
+/// `1 / SMALL_SHARE` of the copy budget is reserved for small responses.
 const SMALL_SHARE: usize = 8;
 
 impl LeaseBudget {
-    /// A budget of `limit` bytes, on one of the cores that share `tight_cores`.
+    /// Creates a budget of `limit` bytes that reports to the broker-wide `pressure` counter.
     #[must_use]
-    pub fn new(limit: usize, tight_cores: TightCores) -> Rc<LeaseBudget> {
-        let (held, freed, turns) = (Cell::new(0), Signal::new(), Turns::default());
-        Rc::new(LeaseBudget { limit, held, freed, turns, tight_cores })
+    pub fn new(limit: usize, pressure: TightCores) -> Rc<LeaseBudget> {
+        let (held, freed, waiters) = (Cell::new(0), Signal::new(), Turns::default());
+        Rc::new(LeaseBudget { limit, held, freed, turns: waiters, tight_cores: pressure })
     }
 
     fn left(&self) -> usize {
         self.limit.saturating_sub(self.held.get())
     }
 
-    /// How many bytes of the log one reply may keep now; 0 when nothing is left.
+    /// Returns how many bytes of log memory one response may pin now, or 0 if the budget is exhausted.
     #[must_use]
     pub fn allowance(&self) -> usize {
         match self.left() {
             0 => 0,
-            left => (left / LOG_SHARE).max(LOG_BYTES_MIN),
+            remaining => (remaining / LOG_SHARE).max(LOG_BYTES_MIN),
         }
     }
 
-    /// Of what was read from the disk, how many bytes one reply may keep now in the memory that they were read into. That is
-    /// the readers' own, of which a part must be free for them whatever replies hold.
+    /// Returns how many bytes of disk read buffers one response may pin now. Other disk reads use the same buffers,
+    /// so some must stay free however many responses are unsent.
     #[must_use]
     pub fn allowance_from_disk(&self) -> usize {
         (self.limit / LOG_SHARE).saturating_sub(self.held.get()).min(FROM_DISK_BYTES_MAX)
     }
 
-    /// How many bytes of copies an answer may hold that is alone.
+    /// Returns how many bytes of copies one response may hold when the budget is otherwise unused.
     #[must_use]
     pub fn most(&self) -> usize {
         self.share_of(self.limit)
     }
 
-    fn share_of(&self, left: usize) -> usize {
-        (left.saturating_sub(self.limit / SMALL_SHARE) / 2).max(SMALL_BYTES)
+    fn share_of(&self, remaining: usize) -> usize {
+        (remaining.saturating_sub(self.limit / SMALL_SHARE) / 2).max(SMALL_BYTES)
     }
 
-    /// Room for an answer that wants `asked` bytes, or for a part of it; `None` when nothing is left, or others wait.
+    /// Reserves up to `requested` bytes. Returns `None` if the budget is exhausted or other fetches are waiting.
     #[must_use]
-    pub fn try_take(self: &Rc<Self>, asked: usize) -> Option<LeaseGuard> {
-        if self.turns.is_empty() { self.take(asked) } else { None }
+    pub fn try_take(self: &Rc<Self>, requested: usize) -> Option<LeaseGuard> {
+        if self.turns.is_empty() { self.take(requested) } else { None }
     }
 
-    fn take(self: &Rc<Self>, asked: usize) -> Option<LeaseGuard> {
-        let left = self.left();
-        let fits = self.held.get() == 0 || left >= asked.min(SMALL_BYTES);
-        fits.then(|| self.charge(asked.min(self.share_of(left))))
+    fn take(self: &Rc<Self>, requested: usize) -> Option<LeaseGuard> {
+        let remaining = self.left();
+        let fits = self.held.get() == 0 || remaining >= requested.min(SMALL_BYTES);
+        fits.then(|| self.charge(requested.min(self.share_of(remaining))))
     }
 
-    /// As [`LeaseBudget::try_take`], once something is left and all who waited before have theirs: readers that
-    /// ask again and again cannot keep one from its answer.
-    pub async fn take_in_turn(self: &Rc<Self>, asked: usize) -> LeaseGuard {
-        let place = Place { budget: self, turn: Some(self.turns.join()) };
+    /// Like [`LeaseBudget::try_reserve`], but waits for memory in FIFO order, so that consumers that fetch frequently
+    /// cannot starve the others.
+    pub async fn take_in_turn(self: &Rc<Self>, requested: usize) -> LeaseGuard {
+        let waiter = Place { budget: self, turn: Some(self.turns.join()) };
         loop {
             let freed = self.freed.wait();
-            if self.turns.is_next(place.turn.as_ref())
-                && let Some(room) = self.take(asked)
+            if self.turns.is_next(waiter.turn.as_ref())
+                && let Some(lease) = self.take(requested)
             {
-                return room;
+                return lease;
             }
             freed.await;
         }
     }
 
-    /// Whether on any core so much is held that readers that do not read must go.
+    /// Returns whether any core is so short of read memory that stalled consumers should be disconnected.
     #[must_use]
     pub fn is_tight(&self) -> bool {
         self.tight_cores.0.load(Ordering::Relaxed) > 0
@@ -132,7 +134,7 @@ impl LeaseBudget {
         };
     }
 
-    /// Bytes held.
+    /// Returns the bytes currently charged.
     #[must_use]
     pub fn held(&self) -> usize {
         self.held.get()
@@ -146,7 +148,7 @@ impl LeaseBudget {
     }
 }
 
-/// A waiting fetch's place in the queue, given up when its future ends or is dropped.
+/// A waiting fetch's queue position, released when its future completes or is dropped.
 struct Place<'a> {
     budget: &'a LeaseBudget,
     turn: Option<Turn>,
@@ -154,14 +156,14 @@ struct Place<'a> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        if let Some(turn) = self.turn.take() {
-            self.budget.turns.leave(turn);
+        if let Some(position) = self.turn.take() {
+            self.budget.turns.leave(position);
             self.budget.freed.notify();
         }
     }
 }
 
-/// A charge on a [`LeaseBudget`].
+/// A charge on a [`LeaseBudget`], released on drop.
 #[derive(Debug)]
 pub struct LeaseGuard {
     budget: Rc<LeaseBudget>,
@@ -169,24 +171,24 @@ pub struct LeaseGuard {
 }
 
 impl LeaseGuard {
-    /// The charge.
+    /// Returns the bytes charged.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Charges so many bytes more.
+    /// Increases the charge by `bytes`.
     pub fn grow(&mut self, bytes: usize) {
         self.resize(self.bytes + bytes);
     }
 
-    /// Takes another's charge over.
+    /// Merges the charge of `other`, which must belong to the same budget, into this guard.
     pub fn take_over(&mut self, mut other: LeaseGuard) {
         let bytes = std::mem::take(&mut other.bytes);
         self.bytes += bytes;
     }
 
-    /// Corrects the charge to what was really taken.
+    /// Adjusts the charge to the bytes actually used.
     pub fn resize(&mut self, bytes: usize) {
         self.budget.hold(self.budget.held.get() - self.bytes + bytes);
         self.bytes = bytes;
@@ -200,12 +202,12 @@ impl Drop for LeaseGuard {
     }
 }
 
-/// All that a reply holds until it is sent.
+/// The budget charges that a response holds until it is sent.
 #[derive(Debug)]
 pub struct Held {
-    /// Of the log.
+    /// The charge for pinned log memory.
     pub log: LeaseGuard,
-    /// Of the memory for copies, if it has any.
+    /// The charge for heap copies, if any.
     pub copies: Option<LeaseGuard>,
 }
 
@@ -216,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fetch_that_waits_for_memory_is_not_overtaken() {
+    fn waiting_fetches_get_memory_in_fifo_order() {
         let budget = LeaseBudget::new(1 << 20, TightCores::default());
         let held = budget.charge(1 << 20);
         let mut cx = Context::from_waker(Waker::noop());
@@ -224,8 +226,8 @@ mod tests {
         let mut second = Box::pin(budget.take_in_turn(1000));
         assert!(first.as_mut().poll(&mut cx).is_pending() && second.as_mut().poll(&mut cx).is_pending());
         drop(held);
-        assert!(budget.try_take(1000).is_none(), "two wait");
-        assert!(second.as_mut().poll(&mut cx).is_pending(), "it would fit, and is not first");
+        assert!(budget.try_take(1000).is_none(), "two fetches are waiting");
+        assert!(second.as_mut().poll(&mut cx).is_pending(), "fits, but is not first in the queue");
         assert!(first.as_mut().poll(&mut cx).is_ready());
         drop(first);
         assert!(second.as_mut().poll(&mut cx).is_ready());
@@ -234,16 +236,16 @@ mod tests {
     }
 
     #[test]
-    fn readers_that_stop_leave_room_for_others() {
+    fn stalled_consumers_leave_memory_for_others() {
         let budget = LeaseBudget::new(128 << 20, TightCores::default());
-        let all = budget.try_take(50 << 20).expect("room");
-        assert_eq!(all.bytes(), 50 << 20, "one alone has all that consumers ask for");
+        let all = budget.try_take(50 << 20).expect("the budget is unused");
+        assert_eq!(all.bytes(), 50 << 20, "a single fetch gets the default fetch.max.bytes");
         drop(all);
-        let stopped: Vec<LeaseGuard> =
-            (0..50).map(|_| budget.try_take(50 << 20).expect("fifty fit")).collect();
+        let stalled: Vec<LeaseGuard> =
+            (0..50).map(|_| budget.try_take(50 << 20).expect("50 stalled fetches fit")).collect();
         assert!(budget.is_tight());
-        assert_eq!(budget.try_take(1000).map(|room| room.bytes()), Some(1000));
-        drop(stopped);
+        assert_eq!(budget.try_take(1000).map(|lease| lease.bytes()), Some(1000));
+        drop(stalled);
         assert_eq!((budget.held(), budget.is_tight()), (0, false));
         let log = LeaseBudget::new(32 << 20, TightCores::default());
         assert_eq!(log.allowance(), 8 << 20);
@@ -252,22 +254,22 @@ mod tests {
     }
 
     #[test]
-    fn who_is_alone_gets_something_however_small_the_budget() {
+    fn a_single_fetch_is_admitted_however_small_the_budget() {
         let budget = LeaseBudget::new(1000, TightCores::default());
-        let room = budget.try_take(1 << 20).expect("nobody else holds any");
-        assert_eq!((room.bytes(), budget.most()), (SMALL_BYTES, SMALL_BYTES));
+        let lease = budget.try_take(1 << 20).expect("the budget is unused");
+        assert_eq!((lease.bytes(), budget.most()), (SMALL_BYTES, SMALL_BYTES));
         assert!(budget.try_take(1).is_none());
     }
 
     #[test]
-    fn readers_that_hold_what_another_core_lent_must_go_too() {
+    fn memory_pressure_is_visible_on_all_cores() {
         let cores = TightCores::default();
         let [lender, borrower] = [1 << 20, 1 << 20].map(|limit| LeaseBudget::new(limit, cores.clone()));
         let mut lent = lender.charge(1 << 20);
         assert!(borrower.is_tight());
         let own = borrower.charge(1 << 20);
         lent.resize(1000);
-        assert!(lender.is_tight(), "the other one still is");
+        assert!(lender.is_tight(), "the borrower's budget is still exhausted");
         drop(own);
         assert!(!lender.is_tight() && !borrower.is_tight());
     }

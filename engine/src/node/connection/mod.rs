@@ -1,15 +1,15 @@
-//! What a connection is to a node: frames in, replies out in the order of the requests.
+//! The socket-independent part of a client connection: response ordering and memory limits.
 //!
-//! | file | decides |
+//! | File | Responsibility |
 //! |---|---|
-//! | `client` | the other end of one, and what understands its frames |
-//! | `outbox` | its replies, in request order |
-//! | `reply` | what is sent |
-//! | `part` | encoded bytes, and record bytes between them |
-//! | `piece` | record bytes, sent from where they lie |
-//! | `buffers` | recycled memory with a budget |
-//! | `leases` | who may hold log memory, or copies of it, until it is sent |
-//! | `slots` | how many connections each core serves |
+//! | `client` | client identity, and the trait that processes request frames |
+//! | `outbox` | the queue that sends a connection's responses in request order |
+//! | `reply` | one encoded response frame |
+//! | `part` | one contiguous byte range of a response |
+//! | `piece` | record bytes in a response, usually sent without copying |
+//! | `buffers` | buffer pools and their memory budget |
+//! | `leases` | budgets for the record bytes that unsent responses hold |
+//! | `slots` | the number of connections on each core |
 
 pub(crate) mod buffers;
 pub(crate) mod client;

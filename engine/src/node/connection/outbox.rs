@@ -1,7 +1,7 @@
-//! One connection's replies, in request order.
+//! The queue that sends one connection's responses in request order.
 //!
-//! Each request reserves a [`Slot`] as it arrives. Its reply may be completed in any order and at any
-//! later time, but leaves only when every earlier slot has left.
+//! Each request reserves a [`ResponseSlot`] when it arrives. Slots may be completed later and in any order, but a
+//! response is sent only after all earlier ones.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -19,22 +19,22 @@ use crate::node::limits::{REPLY_BYTES_MAX, SLOTS_MAX};
 use crate::node::measure::counters::Reason;
 use crate::node::measure::stages::Timed;
 
-/// Parts that one send takes at most.
+/// The maximum number of slices in one vectored send.
 const PARTS_MAX: usize = 64;
 
-/// A reserved place in a connection's order of replies.
+/// A reserved position in a connection's response order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Slot(u64);
 
-/// The socket behind an outbox.
+/// The socket that an outbox writes to.
 pub trait Link {
-    /// Sends whatever may leave now.
+    /// Sends the completed responses at the front of the queue.
     fn flush(self: Rc<Self>);
-    /// Closes now: what was not sent is lost.
+    /// Closes the socket immediately and discards unsent responses.
     fn close(&self, reason: Reason);
 }
 
-/// Replies that wait for their turn or for the socket.
+/// A connection's responses that are waiting for an earlier response or for the socket.
 pub struct Outbox<P> {
     buffers: Rc<Buffers<P>>,
     queue: RefCell<Queue<P>>,
@@ -46,9 +46,9 @@ pub struct Outbox<P> {
 
 struct Queue<P> {
     places: VecDeque<Option<Reply<P>>>,
-    /// The number of the front slot.
+    /// The sequence number of the front slot.
     first: u64,
-    /// How far the front reply is sent.
+    /// The next unsent byte of the front response is at `offset` within this part.
     part: usize,
     offset: usize,
     bytes: usize,
@@ -67,7 +67,7 @@ impl<P> Default for Queue<P> {
 }
 
 impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
-    /// An empty one, without a socket yet.
+    /// Creates an empty outbox that is not yet attached to a socket.
     #[must_use]
     pub fn new(buffers: Rc<Buffers<P>>) -> Outbox<P> {
         Outbox {
@@ -80,42 +80,43 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
     }
 
-    /// Joins it to its socket, once.
+    /// Attaches the outbox to its socket.
     ///
     /// # Panics
-    /// At a second call.
-    pub fn attach(&self, link: Weak<dyn Link>) {
-        assert!(self.link.set(link).is_ok(), "an outbox has one socket");
+    /// If it is already attached.
+    pub fn attach(&self, socket: Weak<dyn Link>) {
+        assert!(self.link.set(socket).is_ok(), "outbox is already attached to a socket");
     }
 
-    /// Memory for replies.
+    /// Returns the core's buffer pools.
     #[must_use]
     pub fn buffers(&self) -> &Rc<Buffers<P>> {
         &self.buffers
     }
 
-    /// Bytes of requests were received.
+    /// Records the time at which request bytes were received.
     pub fn received(&self, at: Instant) {
         self.arrived.set(at);
     }
 
-    /// When the bytes of the request that is worked on were received.
+    /// Returns the time at which the current request was received.
     #[must_use]
     pub fn arrived(&self) -> Instant {
         self.arrived.get()
     }
 
-    /// Takes the next place in the order of replies.
+    /// Reserves the next position in the response order.
     pub fn reserve(&self) -> Slot {
         let mut queue = self.queue.borrow_mut();
         queue.places.push_back(None);
         Slot(queue.first + queue.places.len() as u64 - 1)
     }
 
-    /// Fills a place. Nothing is sent before [`Outbox::flush`]. Without effect once closed.
+    /// Stores the response for `slot`, to be sent by a later [`Outbox::flush`]. If the connection is closed, the
+    /// response is discarded.
     ///
     /// # Panics
-    /// If the slot was completed before.
+    /// If the slot was already completed.
     pub fn complete(&self, slot: Slot, reply: Reply<P>) {
         if self.closed.get() {
             reply.recycle(&self.buffers);
@@ -129,33 +130,33 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         assert!(before.is_none(), "slot {slot:?} was completed twice");
     }
 
-    /// Reserves and fills a place at once.
+    /// Reserves a slot and completes it immediately.
     pub fn reply(&self, reply: Reply<P>) {
         let slot = self.reserve();
         self.complete(slot, reply);
     }
 
-    /// Sends whatever may leave now.
+    /// Sends the completed responses at the front of the queue.
     pub fn flush(&self) {
-        if let Some(link) = self.link.get().and_then(Weak::upgrade) {
-            link.flush();
+        if let Some(socket) = self.link.get().and_then(Weak::upgrade) {
+            socket.flush();
         }
     }
 
-    /// Closes the connection: what was not sent is lost.
+    /// Closes the connection and discards unsent responses.
     pub fn close(&self, reason: Reason) {
-        if let Some(link) = self.link.get().and_then(Weak::upgrade) {
-            link.close(reason);
+        if let Some(socket) = self.link.get().and_then(Weak::upgrade) {
+            socket.close(reason);
         }
     }
 
-    /// Whether the connection is over.
+    /// Returns whether the connection is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed.get()
     }
 
-    /// Drops everything; called by the socket as it closes.
+    /// Drops all queued responses. The socket calls this when it closes.
     pub fn abandon(&self) {
         self.closed.set(true);
         let mut queue = self.queue.borrow_mut();
@@ -167,13 +168,13 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         self.space.notify();
     }
 
-    /// Whether every reserved slot has been answered and sent.
+    /// Returns whether every reserved slot has been completed and sent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.borrow().places.is_empty()
     }
 
-    /// Whether another request may be worked on.
+    /// Returns whether the limits on outstanding requests and unsent bytes allow another request to be processed.
     #[must_use]
     pub fn has_space(&self) -> bool {
         let queue = self.queue.borrow();
@@ -182,10 +183,10 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             && self.buffers.has_room_for_answer(queue.bytes)
     }
 
-    /// Ends when another request may be worked on, or the connection is closed.
+    /// Waits until another request may be processed or the connection closes.
     pub async fn until_space(&self) {
         while !self.is_closed() && !self.has_space() {
-            // What others leave unsent counts too.
+            // The unsent bytes of other connections count too, so also wait on the core-wide signal.
             let (mut own, mut all) = (pin!(self.space.wait()), pin!(self.buffers.unsent_fell()));
             std::future::poll_fn(|cx| match own.as_mut().poll(cx) {
                 Poll::Ready(()) => Poll::Ready(()),
@@ -195,22 +196,22 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
     }
 
-    /// Ends when every reserved slot has been answered and sent, or the connection is closed.
+    /// Waits until every reserved slot has been completed and sent, or the connection closes.
     pub async fn until_empty(&self) {
         while !self.is_closed() && !self.is_empty() {
             self.space.wait().await;
         }
     }
 
-    /// Hands the bytes that may leave now to `send`, at most 64 parts and `bytes_max` (1 or more); `None` if there
-    /// are none.
+    /// Calls `send` with the bytes that are ready: at most 64 slices and `bytes_max` bytes, which must be at least 1.
+    /// Returns `None` if nothing is ready.
     pub fn gather<T>(&self, bytes_max: usize, send: impl FnOnce(&[IoSlice<'_>]) -> T) -> Option<T> {
         let queue = self.queue.borrow();
         let mut iov: SmallVec<[IoSlice<'_>; PARTS_MAX]> = SmallVec::new();
         let mut bytes = 0;
         let (mut part, mut offset) = (queue.part, queue.offset);
-        'full: for place in &queue.places {
-            let Some(reply) = place else { break };
+        'full: for slot in &queue.places {
+            let Some(reply) = slot else { break };
             for index in part..reply.parts() {
                 let rest = &reply.part(index)[offset..];
                 let rest = &rest[..rest.len().min(bytes_max - bytes)];
@@ -226,11 +227,11 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         (!iov.is_empty()).then(|| send(&iov))
     }
 
-    /// Takes note that `sent` bytes of what was gathered have left.
+    /// Consumes `sent` bytes after a send, and calls `on_sent` for each timed response that is now fully sent.
     ///
     /// # Panics
-    /// If that is more than was there.
-    pub fn advance(&self, mut sent: usize, mut left_whole: impl FnMut(&Timed)) {
+    /// If `sent` exceeds the bytes that were ready.
+    pub fn advance(&self, mut sent: usize, mut on_sent: impl FnMut(&Timed)) {
         let mut queue = self.queue.borrow_mut();
         let mut unsent = 0;
         while sent > 0 {
@@ -246,12 +247,12 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             queue.offset = 0;
             queue.part += 1;
             if queue.part == parts {
-                let reply = queue.places.pop_front().flatten().expect("the front was just looked at");
+                let reply = queue.places.pop_front().flatten().expect("the front slot was checked above");
                 queue.first += 1;
                 queue.part = 0;
                 queue.bytes -= reply.bytes();
                 unsent += reply.own_bytes();
-                reply.stages().iter().for_each(&mut left_whole);
+                reply.stages().iter().for_each(&mut on_sent);
                 reply.recycle(&self.buffers);
             }
         }
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_leave_in_request_order_whenever_they_are_completed() {
+    fn responses_are_sent_in_request_order() {
         let outbox = Outbox::new(Rc::new(Buffers::<Vec<u8>>::new(1 << 20)));
         let slots = [outbox.reserve(), outbox.reserve(), outbox.reserve()];
         outbox.complete(slots[1], reply(b"two"));
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_send_takes_no_more_than_it_may_and_the_next_goes_on_from_there() {
+    fn gather_respects_the_byte_limit_and_resumes() {
         let outbox = Outbox::new(Rc::new(Buffers::<Vec<u8>>::new(1 << 20)));
         outbox.reply(reply(b"one"));
         outbox.reply(reply(b"a long one"));
@@ -302,21 +303,21 @@ mod tests {
         while let Some(sent) = outbox.gather(4, |iov| iov.iter().flat_map(|s| s.to_vec()).collect::<Vec<_>>())
         {
             outbox.advance(sent.len(), |_| {});
-            sends.push(String::from_utf8(sent).expect("text"));
+            sends.push(String::from_utf8(sent).expect("valid UTF-8"));
         }
         assert_eq!(sends, ["onea", " lon", "g on", "e"]);
     }
 
     #[test]
-    fn what_all_connections_leave_unsent_holds_up_those_who_do_not_read() {
+    fn core_wide_backlog_blocks_slow_clients_first() {
         let buffers = Rc::new(Buffers::<Vec<u8>>::new(1000));
         let [slow, other, quick] = std::array::from_fn(|_| Outbox::new(buffers.clone()));
         slow.reply(reply(&[0; 600]));
         other.reply(reply(&[0; 600]));
-        assert!(!slow.has_space() && !other.has_space(), "1200 bytes wait, 1000 may");
-        assert!(quick.has_space(), "it reads what it asks for");
+        assert!(!slow.has_space() && !other.has_space(), "1200 unsent bytes exceed the budget of 1000");
+        assert!(quick.has_space(), "a connection with nothing unsent is not blocked");
         other.reply(reply(&[0; 2800]));
-        assert!(!quick.has_space(), "four times as much holds up everybody");
+        assert!(!quick.has_space(), "four times the budget blocks every connection");
         other.abandon();
         assert!(quick.has_space() && slow.has_space());
         slow.advance(600, |_| {});
@@ -324,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_unanswered_requests_or_unsent_bytes_leave_no_space() {
+    fn outstanding_requests_and_unsent_bytes_apply_backpressure() {
         let outbox = Outbox::new(Rc::new(Buffers::<Vec<u8>>::new(1 << 20)));
         for _ in 0..SLOTS_MAX {
             assert!(outbox.has_space());
@@ -335,7 +336,7 @@ mod tests {
         outbox.reply(reply(&vec![0; REPLY_BYTES_MAX]));
         assert!(!outbox.has_space());
         outbox.advance(1, |_| {});
-        assert!(!outbox.has_space(), "bytes count until the whole reply has left");
+        assert!(!outbox.has_space(), "bytes count until the whole response is sent");
         outbox.advance(REPLY_BYTES_MAX - 1, |_| {});
         assert!(outbox.has_space());
     }

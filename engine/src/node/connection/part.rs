@@ -1,8 +1,8 @@
-//! What a reply consists of: encoded bytes, and record bytes between them.
+//! The parts of a response: encoded protocol fields interleaved with record bytes.
 
 use std::ops::Range;
 
-/// One of its parts, in the order in which they leave.
+/// One contiguous part of a response: a range of its encoded buffer, or record bytes stored elsewhere.
 pub(crate) enum Part<P> {
     Head(Range<usize>),
     Piece(P),

@@ -1,26 +1,26 @@
-//! Record bytes of an answer, most of them sent from where they lie.
+//! Record bytes in a Fetch response.
 
 use std::rc::Rc;
 
 use crate::io::{Chunk, Loan, Runtime, Slice};
 
-/// Record bytes, most of them sent from where they lie.
+/// A contiguous run of record bytes, usually sent directly from log memory without copying.
 pub enum Piece<R: Runtime> {
-    /// Of this core's log.
+    /// A slice of this core's log memory.
     Own(Slice<Chunk<R>>),
-    /// Lent by another core.
+    /// A slice lent by another core.
     Lent {
-        /// The loan.
+        /// The loan that keeps the slice alive.
         loan: Rc<R::Loan>,
-        /// Which of its slices.
+        /// The index of the slice within the loan.
         index: usize,
     },
-    /// Copied for this answer alone.
+    /// A heap copy made for this response.
     Copied(Rc<Vec<u8>>),
 }
 
 impl<R: Runtime> Piece<R> {
-    /// The bytes.
+    /// Returns the record bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         match self {

@@ -1,5 +1,5 @@
-//! What a slot sends: encoded bytes, and between them record bytes that stay where they are, in the
-//! log's chunks on this core or on another's, or were copied out of them.
+//! An encoded response. Record bytes are referenced instead of being written into the encoded buffer: they stay in
+//! log memory on this core or another, or in a separate heap copy.
 
 use wire::{Segment, Writer};
 
@@ -9,35 +9,36 @@ use super::part::Part;
 use crate::base::Instant;
 use crate::node::measure::stages::Timed;
 
-/// A whole frame to be sent.
+/// A complete response frame, ready to send.
 pub struct Reply<P> {
     writer: Writer,
-    /// Empty if it is the writer's bytes alone.
+    /// Empty if the writer holds the entire frame.
     parts: Vec<Part<P>>,
     held: Option<Held>,
     timed: Option<Timed>,
 }
 
 impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
-    /// A frame without record bytes.
+    /// Creates a response without record bytes.
     ///
     /// # Panics
-    /// If the writer holds splices.
+    /// If the writer contains splices (placeholders for record bytes).
     #[must_use]
     pub fn new(writer: Writer) -> Reply<P> {
-        assert!(writer.splices().is_empty(), "record bytes are missing");
+        assert!(writer.splices().is_empty(), "writer has splices but no record bytes were supplied");
         Reply { writer, parts: Vec::new(), held: None, timed: None }
     }
 
-    /// A frame with record bytes: `fill` gives the pieces of each splice, asked by index in rising order.
+    /// Creates a response with record bytes. `fill` is called with the index of each splice (a placeholder in
+    /// `writer`), in ascending order, and returns the record bytes that belong there.
     ///
     /// # Panics
-    /// If the pieces of a splice do not have its length.
+    /// If the bytes returned for a splice do not add up to its length.
     #[must_use]
     pub fn with_records<'a, I: Iterator<Item = &'a P>>(
         buffers: &Buffers<P>,
         writer: Writer,
-        held: Held,
+        leases: Held,
         mut fill: impl FnMut(usize) -> I,
     ) -> Reply<P> {
         let mut parts = buffers.parts();
@@ -47,67 +48,66 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
                 Segment::Splice { index, bytes } => {
                     let mut left = bytes;
                     for piece in fill(index) {
-                        left = left.checked_sub(piece.as_ref().len()).expect("pieces fit their splice");
+                        left = left
+                            .checked_sub(piece.as_ref().len())
+                            .expect("record bytes exceed the splice length");
                         parts.push(Part::Piece(piece.clone()));
                     }
-                    assert_eq!(left, 0, "pieces fill their splice");
+                    assert_eq!(left, 0, "record bytes do not fill the splice");
                 }
             }
         }
-        Reply { writer, parts, held: Some(held), timed: None }
+        Reply { writer, parts, held: Some(leases), timed: None }
     }
 
-    /// Has its last stages timed.
+    /// Attaches timing information, so that the request's latency is recorded once the response is sent.
     #[must_use]
     pub fn timed(self, timed: Timed) -> Reply<P> {
         Reply { timed: Some(timed), ..self }
     }
 
-    /// Puts other bytes into what was encoded.
+    /// Overwrites the encoded bytes at position `at`.
     ///
     /// # Panics
-    /// If they do not lie in it.
+    /// If the range is outside the encoded buffer.
     pub(crate) fn put(&mut self, at: usize, bytes: &[u8]) {
         let mut head = std::mem::take(&mut self.writer).into_head();
         head[at..at + bytes.len()].copy_from_slice(bytes);
         self.writer = Writer::with_buffer(head);
     }
 
-    /// Its last stage begins at `at`, if it is timed.
+    /// Sets the start time of the final latency stage, if the response is timed.
     pub fn ready_at(&mut self, at: Instant) {
         if let Some(timed) = &mut self.timed {
             timed.since = at;
         }
     }
 
-    /// The stages that end when it has been sent.
+    /// Returns the latency stages that end when the response has been sent.
     #[must_use]
     pub fn stages(&self) -> Option<Timed> {
         self.timed
     }
 
-    /// Everything that will be sent, in bytes.
+    /// Returns the size of the frame, including record bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.writer.total_bytes()
     }
 
-    /// Of those, what was encoded for it: the rest is the log's.
+    /// Returns the size of the frame, excluding record bytes.
     #[must_use]
     pub fn own_bytes(&self) -> usize {
         self.writer.head().len()
     }
 
-    /// How many parts there are.
+    /// Returns the number of contiguous parts in the frame.
     #[must_use]
     pub fn parts(&self) -> usize {
         self.parts.len().max(1)
     }
 
-    /// The bytes of one part.
-    ///
-    /// # Panics
-    /// If there is no such part.
+    /// Returns the bytes of the part at `index`, which must be less than [`Reply::parts`].
     #[must_use]
     pub fn part(&self, index: usize) -> &[u8] {
         match self.parts.get(index) {
@@ -117,7 +117,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
         }
     }
 
-    /// Gives its memory back for reuse; everything held ends here.
+    /// Returns the buffers to the pool and releases the leases.
     pub fn recycle(self, buffers: &Buffers<P>) {
         buffers.give_parts(self.parts);
         buffers.give_writer(self.writer);

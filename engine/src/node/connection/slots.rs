@@ -1,18 +1,18 @@
-//! How many connections each core serves: who is handed to another core is not sent to the crowded one.
+//! Counts the connections on each core, so that connection migration does not overload one core.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::base::CoreId;
 
-/// A core with so many connections more than another gets none of its.
+/// A connection does not migrate to a core that has at least this many more connections than its current core.
 const MORE_MAX: usize = 4;
 
-/// Connections by core. Touched only when one begins or ends on a core.
+/// The number of connections on each core. Updated only when a connection opens, closes or migrates.
 #[derive(Clone, Debug)]
 pub struct ConnectionSlots(Arc<[AtomicUsize]>);
 
-/// A connection's place on a core, given up with it.
+/// Counts one connection towards a core's total until dropped.
 #[derive(Debug)]
 pub struct ConnectionSlot {
     slots: ConnectionSlots,
@@ -20,13 +20,13 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionSlots {
-    /// Of so many cores, without connections yet.
+    /// Creates a zero count for each of `cores` cores.
     #[must_use]
     pub fn new(cores: u16) -> ConnectionSlots {
         ConnectionSlots((0..cores).map(|_| AtomicUsize::new(0)).collect())
     }
 
-    /// A connection is served on this core from now on.
+    /// Registers a connection on `core`.
     #[must_use]
     pub fn take(&self, core: CoreId) -> ConnectionSlot {
         self.of(core).fetch_add(1, Ordering::Relaxed);
@@ -39,14 +39,14 @@ impl ConnectionSlots {
 }
 
 impl ConnectionSlot {
-    /// Whether this connection may go to another core without making it the crowded one.
+    /// Returns whether this connection can migrate to `core` without unbalancing the cores too much.
     #[must_use]
     pub fn may_change_to(&self, core: CoreId) -> bool {
-        let on = |core| self.slots.of(core).load(Ordering::Relaxed);
-        on(core) < on(self.core) + MORE_MAX
+        let count = |core| self.slots.of(core).load(Ordering::Relaxed);
+        count(core) < count(self.core) + MORE_MAX
     }
 
-    /// The core.
+    /// Returns the core that serves the connection.
     #[must_use]
     pub fn core(&self) -> CoreId {
         self.core
@@ -64,15 +64,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_core_takes_a_few_more_than_the_others_have() {
+    fn migration_tolerates_a_small_imbalance() {
         let slots = ConnectionSlots::new(2);
-        let (here, there) = (CoreId(0), CoreId(1));
-        let slot = slots.take(here);
-        let mut others: Vec<ConnectionSlot> = (0..MORE_MAX).map(|_| slots.take(there)).collect();
-        assert!(slot.may_change_to(there));
-        others.push(slots.take(there));
-        assert!(!slot.may_change_to(there));
+        let (source, target) = (CoreId(0), CoreId(1));
+        let slot = slots.take(source);
+        let mut others: Vec<ConnectionSlot> = (0..MORE_MAX).map(|_| slots.take(target)).collect();
+        assert!(slot.may_change_to(target));
+        others.push(slots.take(target));
+        assert!(!slot.may_change_to(target));
         others.pop();
-        assert!(slot.may_change_to(there), "one has left");
+        assert!(slot.may_change_to(target), "a connection on the target core closed");
     }
 }

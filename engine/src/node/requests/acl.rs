@@ -1,4 +1,4 @@
-//! What the APIs of ACLs share: Kafka's numbers for an entry, and filters.
+//! Shared by the ACL APIs: Kafka's wire codes, validation of new ACLs, and ACL filters.
 
 use wire::ErrorCode;
 
@@ -7,15 +7,15 @@ use crate::metadata::{Acl, CLUSTER_NAME, Operation, PatternType, ResourceType, W
 use crate::security::Hosts;
 
 const ANY: i8 = 1;
-/// A pattern of either type that fits a name.
+/// The filter pattern type that selects every literal, wildcard or prefixed ACL that applies to a name.
 const MATCH: i8 = 2;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// The longest text in an entry, in bytes.
+/// The maximum length of an ACL's resource name, principal or host, in bytes.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// Kafka's number for what an entry says.
+/// Returns Kafka's permission type code (ALLOW or DENY) for an ACL.
 pub(crate) fn permission(acl: &Acl) -> i8 {
     if acl.is_allowed { ALLOW } else { DENY }
 }
@@ -24,51 +24,60 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, Fault> {
     Err((ErrorCode::InvalidRequest, message.into()))
 }
 
-/// A new entry, checked as Kafka checks it.
-pub(crate) fn created(new: &wire::create_acls::Creation<'_>) -> Result<Acl, Fault> {
-    let Some(resource_type) = ResourceType::from_code(new.resource_type) else {
-        return invalid(format!("Invalid resourceType {}", new.resource_type));
+/// Validates an ACL creation as Kafka does and converts it to an [`Acl`].
+pub(crate) fn created(creation: &wire::create_acls::Creation<'_>) -> Result<Acl, Fault> {
+    let Some(resource_type) = ResourceType::from_code(creation.resource_type) else {
+        return invalid(format!("Invalid resourceType {}", creation.resource_type));
     };
-    let Some(pattern) = PatternType::from_code(new.resource_pattern_type) else {
-        return invalid(format!("Invalid patternType {}", new.resource_pattern_type));
+    let Some(pattern) = PatternType::from_code(creation.resource_pattern_type) else {
+        return invalid(format!("Invalid patternType {}", creation.resource_pattern_type));
     };
-    let Some(operation) = Operation::from_code(new.operation) else {
-        return invalid(format!("Invalid operation {}", new.operation));
+    let Some(operation) = Operation::from_code(creation.operation) else {
+        return invalid(format!("Invalid operation {}", creation.operation));
     };
-    let is_allowed = match new.permission_type {
+    let is_allowed = match creation.permission_type {
         ALLOW => true,
         DENY => false,
         other => return invalid(format!("Invalid permissionType {other}")),
     };
-    if resource_type == ResourceType::Cluster && new.resource_name != CLUSTER_NAME {
+    if resource_type == ResourceType::Cluster && creation.resource_name != CLUSTER_NAME {
         return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));
     }
-    if new.resource_name.is_empty() {
+    if creation.resource_name.is_empty() {
         return invalid("Invalid empty resource name");
     }
-    if !new.principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty()) {
+    if !creation.principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty()) {
         let message = "expected a string in format principalType:principalName but got";
-        return invalid(format!("{message} {:.249}", new.principal));
+        return invalid(format!("{message} {:.249}", creation.principal));
     }
-    // A mistyped entry that denies would deny nobody.
-    if new.host.is_empty() || (new.host.contains('/') && Hosts::parse(new.host) == Hosts::None) {
-        return invalid(format!("\"{:.249}\" is neither * nor an address nor a block of them", new.host));
+    // A DENY ACL with a malformed host would silently match no client.
+    if creation.host.is_empty() || (creation.host.contains('/') && Hosts::parse(creation.host) == Hosts::None)
+    {
+        return invalid(format!(
+            "invalid ACL host \"{:.249}\": expected *, an IP address or a CIDR block",
+            creation.host
+        ));
     }
-    if [new.resource_name, new.principal, new.host].iter().any(|text| text.len() > TEXT_BYTES_MAX) {
-        return invalid(format!("an entry has texts of at most {TEXT_BYTES_MAX} bytes"));
+    if [creation.resource_name, creation.principal, creation.host]
+        .iter()
+        .any(|text| text.len() > TEXT_BYTES_MAX)
+    {
+        return invalid(format!(
+            "ACL resource name, principal and host are limited to {TEXT_BYTES_MAX} bytes"
+        ));
     }
     Ok(Acl {
         resource_type,
-        name: new.resource_name.to_owned(),
+        name: creation.resource_name.to_owned(),
         pattern,
-        principal: new.principal.to_owned(),
-        host: new.host.to_owned(),
+        principal: creation.principal.to_owned(),
+        host: creation.host.to_owned(),
         operation,
         is_allowed,
     })
 }
 
-/// Which entries somebody means.
+/// Selects the ACLs to describe or delete.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     resource_type: Option<ResourceType>,
@@ -80,21 +89,22 @@ pub(crate) struct Filter {
     is_allowed: Option<bool>,
 }
 
-/// A filter as requests have it: type and name of the resource, how the name is meant, who, from where, what, whether allowed.
+/// The wire fields of a filter: resource type, resource name, pattern type, principal, host, operation and permission
+/// type.
 pub(crate) type Asked<'a> = (i8, Option<&'a str>, i8, Option<&'a str>, Option<&'a str>, i8, i8);
 
 impl Filter {
-    pub(crate) fn new(asked: Asked<'_>) -> Result<Filter, Fault> {
-        let (resource_type, name, pattern, principal, host, operation, permission) = asked;
+    pub(crate) fn new(fields: Asked<'_>) -> Result<Filter, Fault> {
+        let (resource_type, name, pattern, principal, host, operation, permission) = fields;
         let any = |code: i8| code == ANY;
-        let unknown = |of: &str| (ErrorCode::InvalidRequest, format!("Unknown {of}."));
+        let unknown = |field: &str| (ErrorCode::InvalidRequest, format!("Unknown {field}."));
         let is_pattern = any(pattern) || pattern == MATCH || PatternType::from_code(pattern).is_some();
         let resource = ResourceType::from_code(resource_type);
         if !is_pattern || (resource.is_none() && !any(resource_type)) {
             return Err(unknown("patternFilter"));
         }
-        let wanted = Operation::from_code(operation);
-        if (wanted.is_none() && !any(operation)) || ![ANY, ALLOW, DENY].contains(&permission) {
+        let parsed_operation = Operation::from_code(operation);
+        if (parsed_operation.is_none() && !any(operation)) || ![ANY, ALLOW, DENY].contains(&permission) {
             return Err(unknown("entryFilter"));
         }
         Ok(Filter {
@@ -103,13 +113,13 @@ impl Filter {
             pattern,
             principal: principal.map(str::to_owned),
             host: host.map(str::to_owned),
-            operation: wanted,
+            operation: parsed_operation,
             is_allowed: (permission != ANY).then_some(permission == ALLOW),
         })
     }
 
     pub(crate) fn fits(&self, acl: &Acl) -> bool {
-        let name_fits = match &self.name {
+        let name_matches = match &self.name {
             None => true,
             Some(name) if self.pattern == MATCH => match acl.pattern {
                 PatternType::Literal => acl.name == *name || acl.name == WILDCARD,
@@ -117,12 +127,12 @@ impl Filter {
             },
             Some(name) => acl.name == *name,
         };
-        name_fits
+        name_matches
             && PatternType::from_code(self.pattern).is_none_or(|pattern| pattern == acl.pattern)
-            && self.resource_type.is_none_or(|of| of == acl.resource_type)
-            && self.principal.as_ref().is_none_or(|of| *of == acl.principal)
-            && self.host.as_ref().is_none_or(|of| *of == acl.host)
-            && self.operation.is_none_or(|of| of == acl.operation)
-            && self.is_allowed.is_none_or(|of| of == acl.is_allowed)
+            && self.resource_type.is_none_or(|expected| expected == acl.resource_type)
+            && self.principal.as_ref().is_none_or(|expected| *expected == acl.principal)
+            && self.host.as_ref().is_none_or(|expected| *expected == acl.host)
+            && self.operation.is_none_or(|expected| expected == acl.operation)
+            && self.is_allowed.is_none_or(|expected| expected == acl.is_allowed)
     }
 }

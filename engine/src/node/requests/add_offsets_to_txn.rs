@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn (25): a producer is about to commit offsets of a group: where these are kept becomes part of its transaction.
+//! AddOffsetsToTxn (25): adds a group's `__consumer_offsets` partition to the producer's transaction.
 
 use wire::ErrorCode;
 use wire::add_offsets_to_txn::{Request, Response};
@@ -10,7 +10,7 @@ use crate::metadata::Operation;
 use crate::node::catalog::OFFSETS_TOPIC;
 use crate::txn::{Ask, Producer, What};
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports PRODUCER_FENCED.
 const VERSION_WITH_FENCED: i16 = 2;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -18,10 +18,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let permit = call.permit();
-    let may = permit
+    let authorized = permit
         .transactional_id(Operation::Write, request.transactional_id)
         .and_then(|()| permit.group(Operation::Read, request.group_id));
-    let added = match may {
+    let added = match authorized {
         Ok(()) => add(&call, request.transactional_id, producer, request.group_id).await,
         Err(code) => Err(code),
     };
@@ -37,11 +37,12 @@ async fn add<R: Runtime>(
     call: &Call<'_, R>,
     id: &str,
     producer: Producer,
-    of: &str,
+    group_id: &str,
 ) -> Result<(), ErrorCode> {
     internal_topics::create_unless_there(call.core, OFFSETS_TOPIC).await?;
-    let partition = group::partition_of_group(&call.core.catalog(), of).map_err(group::of_unready)?.0;
+    let partition = group::partition_of_group(&call.core.catalog(), group_id).map_err(group::of_unready)?.0;
     let partitions = vec![(OFFSETS_TOPIC.to_owned(), partition)];
-    let ask = Ask { transactional_id: id.to_owned(), what: What::Add { producer, partitions, bumps: false } };
-    call.core.transact(ask).await.map(|_| ()).map_err(|refusal| transaction::of_refusal(&refusal))
+    let command =
+        Ask { transactional_id: id.to_owned(), what: What::Add { producer, partitions, bumps: false } };
+    call.core.transact(command).await.map(|_| ()).map_err(|refusal| transaction::of_refusal(&refusal))
 }

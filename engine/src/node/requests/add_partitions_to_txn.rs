@@ -1,4 +1,5 @@
-//! AddPartitionsToTxn (24): a producer is about to write to partitions. From version 4 on whole lists of producers, as brokers ask.
+//! AddPartitionsToTxn (24): adds partitions to a transaction before the producer writes to them. Versions 4 and later
+//! are meant for brokers and can carry several transactions.
 
 use std::borrow::Cow;
 
@@ -14,13 +15,13 @@ use crate::metadata::Operation;
 use crate::node::cluster::word::Confirm;
 use crate::txn::{Ask, Producer, What};
 
-/// The first version that has several transactions.
+/// The first version that is reserved for brokers and batches several transactions.
 const VERSION_OF_BROKERS: i16 = 4;
 
-/// The first whose clients know PRODUCER_FENCED.
+/// The first version that supports PRODUCER_FENCED.
 const VERSION_WITH_FENCED: i16 = 2;
 
-/// The first whose clients get another epoch with each end.
+/// The first version in which the producer epoch is bumped at the end of each transaction.
 const VERSION_THAT_BUMPS: i16 = 5;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -34,10 +35,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             return Ok(());
         }
         let mut results = Vec::with_capacity(request.transactions.len());
-        for one in &request.transactions {
-            let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
-            let added = add(&call, one.transactional_id, producer, one.verify_only, &one.topics).await;
-            let transactional_id = Cow::Borrowed(one.transactional_id);
+        for txn in &request.transactions {
+            let producer = Producer { id: txn.producer_id, epoch: txn.producer_epoch };
+            let added = add(&call, txn.transactional_id, producer, txn.verify_only, &txn.topics).await;
+            let transactional_id = Cow::Borrowed(txn.transactional_id);
             results.push(TransactionResult { transactional_id, topic_results: added });
         }
         call.answer(&Response { results_by_transaction: results, ..Response::default() });
@@ -51,7 +52,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// All partitions become part of the transaction, or none.
+/// Adds either all of the partitions to the transaction or none of them.
 async fn add<'a, R: Runtime>(
     call: &Call<'_, R>,
     transactional_id: &str,
@@ -62,17 +63,18 @@ async fn add<'a, R: Runtime>(
     let catalog = call.core.catalog();
     let all = || topics.iter().flat_map(|t| t.partitions.iter().map(|&index| (t.name, index)));
     let exists = |(topic, index): (&str, i32)| named::find(&catalog, topic, index).is_ok();
-    // Newer versions are what brokers ask, who may do it for everybody.
+    // Broker versions were already authorized with CLUSTER_ACTION, which covers all transactional IDs and topics.
     let permit = call.permit();
-    let of_brokers = call.version() >= VERSION_OF_BROKERS;
-    let refused = match of_brokers {
+    let from_broker = call.version() >= VERSION_OF_BROKERS;
+    let authorized = match from_broker {
         true => Ok(()),
         false => permit.transactional_id(Operation::Write, transactional_id),
     };
-    let hidden = |topic: &str| (!of_brokers).then(|| permit.topic(Operation::Write, topic).err()).flatten();
-    let mut codes: Vec<ErrorCode> = if let Err(code) = refused {
+    let topic_denial =
+        |topic: &str| (!from_broker).then(|| permit.topic(Operation::Write, topic).err()).flatten();
+    let mut codes: Vec<ErrorCode> = if let Err(code) = authorized {
         all().map(|_| code).collect()
-    } else if topics.iter().all(|topic| hidden(topic.name).is_none()) && all().all(exists) {
+    } else if topics.iter().all(|topic| topic_denial(topic.name).is_none()) && all().all(exists) {
         let partitions: Vec<(String, i32)> = all().map(|(topic, index)| (topic.to_owned(), index)).collect();
         let (transactional_id, count) = (transactional_id.to_owned(), partitions.len());
         if verify_only {
@@ -82,25 +84,25 @@ async fn add<'a, R: Runtime>(
                 .codes
         } else {
             let bumps = call.version() >= VERSION_THAT_BUMPS;
-            let what = What::Add { producer, partitions, bumps };
-            let added = call.core.transact(Ask { transactional_id, what }).await;
+            let operation = What::Add { producer, partitions, bumps };
+            let added = call.core.transact(Ask { transactional_id, what: operation }).await;
             vec![added.map_or_else(|refusal| transaction::of_refusal(&refusal), |_| ErrorCode::None); count]
         }
     } else {
-        let code = |place| match exists(place) {
+        let code = |partition| match exists(partition) {
             true => ErrorCode::OperationNotAttempted,
             false => ErrorCode::UnknownTopicOrPartition,
         };
-        all().map(|place| hidden(place.0).unwrap_or_else(|| code(place))).collect()
+        all().map(|partition| topic_denial(partition.0).unwrap_or_else(|| code(partition))).collect()
     };
     let mut codes = codes.drain(..).map(|code| transaction::known(code, call.version(), VERSION_WITH_FENCED));
     let mut result = |partition_index: i32| PartitionResult {
         partition_index,
-        partition_error_code: codes.next().expect("a code for each"),
+        partition_error_code: codes.next().expect("one error code per partition"),
     };
-    let of_topic = |topic: &Topic<'a>| TopicResult {
+    let topic_result = |topic: &Topic<'a>| TopicResult {
         name: Cow::Borrowed(topic.name),
         results_by_partition: topic.partitions.iter().map(|&index| result(index)).collect(),
     };
-    topics.iter().map(of_topic).collect()
+    topics.iter().map(topic_result).collect()
 }

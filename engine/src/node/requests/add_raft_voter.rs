@@ -1,4 +1,4 @@
-//! AddRaftVoter (80): a broker votes on the metadata from now on.
+//! AddRaftVoter (80): makes a broker a voter in the metadata quorum.
 
 use wire::ErrorCode;
 use wire::add_raft_voter::{Request, Response};
@@ -24,12 +24,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let changed = change_voters(call.core, request.cluster_id, timeout, move |image, mut voters| {
         if voters.iter().any(|voter| voter.node == key.node) {
-            return Err((ErrorCode::DuplicateVoter, format!("broker {id} votes already")));
+            return Err((ErrorCode::DuplicateVoter, format!("broker {id} is already a voter")));
         }
-        let is_there = image.session(key.node).is_some_and(|session| session.directory == key.directory);
-        if !is_there || !image.is_live(key.node) {
-            let message =
-                format!("no broker {id} with this directory runs: start it, and let it join the cluster");
+        let is_registered = image.session(key.node).is_some_and(|session| session.directory == key.directory);
+        if !is_registered || !image.is_live(key.node) {
+            let message = format!(
+                "broker {id} is not running with this directory ID; start it and let it join the cluster"
+            );
             return Err((ErrorCode::VoterNotFound, message));
         }
         voters.push(key);

@@ -1,4 +1,4 @@
-//! AlterClientQuotas (49): how much a user, a client id or an address may take (KIP-546).
+//! AlterClientQuotas (49): sets or removes quotas for users, client IDs and IP addresses (KIP-546).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,36 +12,37 @@ use crate::metadata::{Amount, MetadataRecord, Operation, QuotaEntity};
 use crate::node::requested_change::ChangeTimeout;
 use crate::security::check_amount;
 
-/// What is set for an entity: names, and amounts; none removes.
+/// An entity with the quota keys and values to set on it. A value of `None` removes the quota.
 type Change = (QuotaEntity, Vec<(String, Option<f64>)>);
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let mut request: Request<'_> = call.decode()?;
     Refused::above_items(request.entries.iter().map(|e| e.entity.len() + e.ops.len()))?;
     let permit = call.permit();
-    let may = permit.cluster(Operation::AlterConfigs);
-    // An entity that is named twice is answered once, and refused.
-    let (mut outcomes, mut places): (Vec<Result<Change, Fault>>, _) = (Vec::new(), BTreeMap::new());
+    let authorized = permit.cluster(Operation::AlterConfigs);
+    // An entity that appears more than once gets a single result, which is an error.
+    let (mut outcomes, mut positions): (Vec<Result<Change, Fault>>, _) = (Vec::new(), BTreeMap::new());
     request.entries.retain(|entry| {
-        let (outcome, next) = (may.map_err(of_permit).and_then(|()| judge(entry)), outcomes.len());
-        let place =
-            outcome.as_ref().map_or(next, |(entity, _)| *places.entry(entity.clone()).or_insert(next));
-        match outcomes.get_mut(place) {
+        let (outcome, next) = (authorized.map_err(of_permit).and_then(|()| judge(entry)), outcomes.len());
+        let position =
+            outcome.as_ref().map_or(next, |(entity, _)| *positions.entry(entity.clone()).or_insert(next));
+        match outcomes.get_mut(position) {
             Some(first) => {
-                *first = Err((wire::ErrorCode::InvalidRequest, "the entity is named twice".to_owned()))
+                *first =
+                    Err((wire::ErrorCode::InvalidRequest, "duplicate quota entity in the request".to_owned()))
             }
             None => outcomes.push(outcome),
         }
-        place == next
+        position == next
     });
-    let wanted: Vec<Change> = outcomes.iter().flatten().cloned().collect();
-    if !request.validate_only && !wanted.is_empty() {
+    let changes: Vec<Change> = outcomes.iter().flatten().cloned().collect();
+    if !request.validate_only && !changes.is_empty() {
         let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
-            let known = catalog.image().quotas();
-            let records = wanted.iter().flat_map(|(entity, ops)| {
+            let existing = catalog.image().quotas();
+            let records = changes.iter().flat_map(|(entity, ops)| {
                 ops.iter().filter_map(move |(name, value)| {
                     let (entity, name) = (entity.clone(), name.clone());
-                    let before = known.get(&entity).and_then(|amounts| amounts.get(&name));
+                    let before = existing.get(&entity).and_then(|amounts| amounts.get(&name));
                     match value.map(Amount::new) {
                         Some(amount) if before == Some(&amount) => None,
                         Some(amount) => Some(MetadataRecord::QuotaSet { entity, name, amount }),
@@ -52,8 +53,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             (records.collect(), ())
         });
         if let Err(error) = change.await {
-            let fault = of_control(&error);
-            outcomes.iter_mut().filter(|outcome| outcome.is_ok()).for_each(|one| *one = Err(fault.clone()));
+            let api_error = of_control(&error);
+            outcomes
+                .iter_mut()
+                .filter(|outcome| outcome.is_ok())
+                .for_each(|failed| *failed = Err(api_error.clone()));
         }
         let names = request.entries.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         let names = names.flat_map(|(entry, _)| &entry.entity);
@@ -70,14 +74,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 fn judge(entry: &Entry<'_>) -> Result<Change, Fault> {
     let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
     let entity = quota_entity::parse(parts)?;
-    let mut named = BTreeSet::new();
+    let mut seen_keys = BTreeSet::new();
     let op = |op: &wire::alter_client_quotas::Op<'_>| {
-        let checked = match named.insert(op.key.to_owned()) {
+        let checked = match seen_keys.insert(op.key.to_owned()) {
             false => Err(format!("Duplicate quota key {:.249}", op.key)),
             true if op.remove => Ok(()),
             true => check_amount(&entity, op.key, op.value),
         };
-        checked.map_err(|why| (wire::ErrorCode::InvalidRequest, why))?;
+        checked.map_err(|message| (wire::ErrorCode::InvalidRequest, message))?;
         Ok((op.key.to_owned(), (!op.remove).then_some(op.value)))
     };
     let ops = entry.ops.iter().map(op).collect::<Result<_, Fault>>()?;

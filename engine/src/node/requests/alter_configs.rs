@@ -1,5 +1,5 @@
-//! AlterConfigs (33): replaces all settings of a resource. Those that are not named go back to what they
-//! inherit.
+//! AlterConfigs (33): replaces all settings of a resource. Settings that the request omits revert to their inherited
+//! values.
 
 use std::borrow::Cow;
 
@@ -17,13 +17,13 @@ use crate::node::process::Node;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.resources.iter().map(|r| r.configs.len()))?;
-    let this = &call.core.node;
+    let node = &call.core.node;
     let permit = call.permit();
-    let asked = request.resources.iter().map(|r| {
-        may(&permit, Operation::AlterConfigs, r.resource_type, r.resource_name).and_then(|()| wanted(r, this))
+    let requested = request.resources.iter().map(|r| {
+        may(&permit, Operation::AlterConfigs, r.resource_type, r.resource_name).and_then(|()| wanted(r, node))
     });
-    let asked = asked.collect();
-    let outcomes = alter(call.core, asked, request.validate_only).await;
+    let requested = requested.collect();
+    let outcomes = alter(call.core, requested, request.validate_only).await;
     let responses: Vec<ResourceResult<'_>> =
         request.resources.iter().zip(outcomes).map(|(resource, outcome)| result(resource, outcome)).collect();
     if !request.validate_only {
@@ -34,8 +34,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-fn wanted(resource: &Resource<'_>, this: &Node) -> Result<(AlterTarget, Alteration), Fault> {
-    let target = target(resource.resource_type, resource.resource_name, this)?;
+fn wanted(resource: &Resource<'_>, node: &Node) -> Result<(AlterTarget, Alteration), Fault> {
+    let target = target(resource.resource_type, resource.resource_name, node)?;
     let values = resource.configs.iter().map(value).collect::<Result<_, _>>()?;
     Ok((target, Alteration::All(values)))
 }

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments (45): replicas go to other brokers, or become more or fewer, while clients work. Through the
-//! core-direct listener a partition goes to the core that is named.
+//! AlterPartitionReassignments (45): moves replicas between brokers or changes the replication factor, online. On the
+//! core-direct listener, which presents each core as a broker, it moves partitions between cores instead.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -24,14 +24,14 @@ use crate::node::view::View;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
-    let may = call.permit().cluster(Operation::Alter).map_err(errors::of_permit);
-    let outcomes = match may {
-        Err(_) => vec![may.clone(); request.topics.iter().map(|t| t.partitions.len()).sum()],
+    let authorized = call.permit().cluster(Operation::Alter).map_err(errors::of_permit);
+    let outcomes = match authorized {
+        Err(_) => vec![authorized.clone(); request.topics.iter().map(|t| t.partitions.len()).sum()],
         Ok(()) if call.view().shows_cores() => move_to_cores(&call, &request).await,
         Ok(()) => move_to_brokers(&call, &request).await,
     };
-    let named = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
-    let moved = named.zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
+    let moved = listed.zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
     call.did("reassigned partitions", moved.map(|((topic, index), _)| format!("{topic}-{index}")));
     let mut outcomes = outcomes.into_iter();
     let responses = request.topics.iter().map(|topic| TopicResult {
@@ -40,13 +40,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             .partitions
             .iter()
             .zip(&mut outcomes)
-            .map(|(asked, outcome)| {
+            .map(|(requested, outcome)| {
                 let (error_code, error_message) = told(outcome);
-                PartitionResult { partition_index: asked.partition_index, error_code, error_message }
+                PartitionResult { partition_index: requested.partition_index, error_code, error_message }
             })
             .collect(),
     });
-    let (error_code, error_message) = told(may);
+    let (error_code, error_message) = told(authorized);
     call.answer(&Response {
         error_code,
         error_message,
@@ -57,23 +57,24 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// Replicas are on their way when this is answered. Gives an outcome for each partition, in their order.
+/// Starts or cancels reassignments without waiting for them to finish. Returns one result per partition, in request
+/// order.
 async fn move_to_brokers<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>) -> Vec<Result<(), Fault>> {
     let nodes = |ids: &Vec<i32>| ids.iter().copied().map(NodeId).collect();
-    let mut wanted = Vec::new();
+    let mut reassignments = Vec::new();
     for topic in &request.topics {
         let name: Arc<str> = topic.name.into();
-        wanted.extend(topic.partitions.iter().map(|asked| Reassign {
+        reassignments.extend(topic.partitions.iter().map(|requested| Reassign {
             topic: name.clone(),
-            index: asked.partition_index,
-            replicas: asked.replicas.as_ref().map(nodes),
+            index: requested.partition_index,
+            replicas: requested.replicas.as_ref().map(nodes),
         }));
     }
-    let (cores, count) = (call.core.node.cores, wanted.len());
+    let (cores, count) = (call.core.node.cores, reassignments.len());
     let may_resize = request.allow_replication_factor_change;
     let change = call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
-        let decision = reassign(context, &wanted, may_resize);
+        let decision = reassign(context, &reassignments, may_resize);
         (decision.records, decision.replies)
     });
     match change.await {
@@ -87,37 +88,40 @@ async fn move_to_brokers<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>) 
 async fn move_to_cores<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>) -> Vec<Result<(), Fault>> {
     let catalog = call.core.catalog();
     let mut outcomes = Vec::new();
-    let mut pace = Pace::begin(call.core);
+    let mut pacer = Pace::begin(call.core);
     for topic in &request.topics {
-        for asked in &topic.partitions {
-            pace.step().await;
-            outcomes.push(move_to_core(call.core, call.view(), &catalog, topic.name, asked).await);
+        for requested in &topic.partitions {
+            pacer.step().await;
+            outcomes.push(move_to_core(call.core, call.view(), &catalog, topic.name, requested).await);
         }
     }
     outcomes
 }
 
-/// Each core is a node, and a partition has one of them as its replica. It is on its way when this is answered.
+/// Starts or cancels the move of a partition to another core, without waiting for it to finish. The new replica list
+/// must consist of the node ID of one core.
 async fn move_to_core<R: Runtime>(
     core: &Rc<Core<R>>,
     view: View<'_>,
     catalog: &Catalog,
     topic: &str,
-    asked: &Partition,
+    requested: &Partition,
 ) -> Result<(), Fault> {
-    let found = named::find_led(core, catalog, topic, asked.partition_index);
-    let (key, state) = found.map_err(|code| (code, format!("no such partition of {topic:.249} here")))?;
-    let at = core.node.core_of(state);
-    let Some(wanted) = &asked.replicas else {
-        let ended = core.call(at, move |core| async move { core.cancel_move(key) }).await;
-        let message = || (ErrorCode::NoReassignmentInProgress, "no move is under way".to_owned());
-        return if ended { Ok(()) } else { Err(message()) };
+    let found = named::find_led(core, catalog, topic, requested.partition_index);
+    let (key, state) = found.map_err(|code| {
+        (code, format!("this broker does not lead the requested partition of {topic:.249}"))
+    })?;
+    let owner = core.node.core_of(state);
+    let Some(replicas) = &requested.replicas else {
+        let cancelled = core.call(owner, move |core| async move { core.cancel_move(key) }).await;
+        let message = || (ErrorCode::NoReassignmentInProgress, "no reassignment is in progress".to_owned());
+        return if cancelled { Ok(()) } else { Err(message()) };
     };
-    let to = if let [one] = wanted[..] { view.core_named(one) } else { None };
+    let to = if let [node_id] = replicas[..] { view.core_named(node_id) } else { None };
     let Some(to) = to else {
-        let message = "name one core of this broker, as DescribeCluster lists them here".to_owned();
+        let message = "specify exactly one core of this broker, as listed by DescribeCluster".to_owned();
         return Err((ErrorCode::InvalidReplicaAssignment, message));
     };
-    core.call(at, move |core| async move { core.move_partition(key, to) }).await;
+    core.call(owner, move |core| async move { core.move_partition(key, to) }).await;
     Ok(())
 }

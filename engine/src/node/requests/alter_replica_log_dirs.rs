@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (34): every replica lies in the one data directory, and can only stay there.
+//! AlterReplicaLogDirs (34): a broker has a single data directory, so that is the only valid destination.
 
 use std::borrow::Cow;
 
@@ -14,8 +14,8 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.dirs.iter().flat_map(|dir| &dir.topics).map(|t| t.partitions.len()))?;
     let catalog = call.core.catalog();
-    let refused = call.permit().cluster(Operation::Alter).err();
-    let ours = &call.core.node.data_dir;
+    let denied = call.permit().cluster(Operation::Alter).err();
+    let data_dir = &call.core.node.data_dir;
     let results = request.dirs.iter().flat_map(|dir| {
         let catalog = &catalog;
         dir.topics.iter().map(move |topic| TopicResult {
@@ -24,9 +24,9 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
                 .partitions
                 .iter()
                 .map(|&partition_index| {
-                    let error_code = if let Some(code) = refused {
+                    let error_code = if let Some(code) = denied {
                         code
-                    } else if dir.path != ours {
+                    } else if dir.path != data_dir {
                         ErrorCode::LogDirNotFound
                     } else {
                         named::find(catalog, topic.name, partition_index).err().unwrap_or_default()

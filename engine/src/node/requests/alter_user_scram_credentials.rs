@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials (51): users who log in with a password, which its owner has salted and hashed before it came here
-//! (KIP-554).
+//! AlterUserScramCredentials (51): creates, updates and deletes SCRAM credentials (KIP-554). The client salts and
+//! hashes each password before sending it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +14,13 @@ use crate::io::Runtime;
 use crate::metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
 use crate::node::requested_change::ChangeTimeout;
 
-/// The longest name, in bytes.
+/// The maximum length of a user name, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// The longest salt, in bytes.
+/// The maximum length of a salt, in bytes.
 const SALT_BYTES_MAX: usize = 1024;
 
-/// The mechanism with Kafka's number for it.
+/// Returns the hash function for one of Kafka's SCRAM mechanism codes.
 pub(crate) fn hash(mechanism: i8) -> Option<Hash> {
     match mechanism {
         1 => Some(Hash::Sha256),
@@ -29,7 +29,7 @@ pub(crate) fn hash(mechanism: i8) -> Option<Hash> {
     }
 }
 
-/// What is to become of a password.
+/// A credential to set, or to delete if it is `None`.
 type Change = (CredentialKey, Option<Credential>);
 
 fn key(name: &str, mechanism: i8) -> Result<CredentialKey, Fault> {
@@ -51,7 +51,7 @@ fn upsertion(new: &Upsertion<'_>) -> Result<Change, Fault> {
         Err(_) => return refused("Too few iterations".to_owned()),
     };
     if new.salt.len() > SALT_BYTES_MAX || new.salted_password.len() != key.hash.bytes() {
-        return refused("a salt or a salted password of another length".to_owned());
+        return refused("invalid salt or salted password length".to_owned());
     }
     let credential = Credential::of_salted(key.hash, new.salted_password, new.salt.to_vec(), iterations);
     Ok((key, Some(credential)))
@@ -61,42 +61,45 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above_items([request.deletions.len(), request.upsertions.len()].into_iter())?;
     let permit = call.permit();
-    let may = permit.cluster(Operation::Alter);
-    // All that is asked for a user happens, or nothing.
+    let authorized = permit.cluster(Operation::Alter);
+    // The changes for one user are applied atomically.
     let mut users: BTreeMap<&str, Result<Vec<Change>, Fault>> = BTreeMap::new();
-    let mut named = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let deletions =
         request.deletions.iter().map(|d| (d.name, key(d.name, d.mechanism).map(|key| (key, None))));
     let upsertions = request.upsertions.iter().map(|u| (u.name, upsertion(u)));
     for (name, change) in deletions.chain(upsertions) {
-        let twice = || {
+        let duplicate = || {
             (
                 ErrorCode::DuplicateResource,
                 "A user credential cannot be altered twice in the same request".to_owned(),
             )
         };
-        let change = may.map_err(of_permit).and(change);
-        let change = change.and_then(|one| if named.insert(one.0.clone()) { Ok(one) } else { Err(twice()) });
-        let of_user = users.entry(name).or_insert_with(|| Ok(Vec::new()));
+        let change = authorized.map_err(of_permit).and(change);
+        let change =
+            change.and_then(|valid| if seen.insert(valid.0.clone()) { Ok(valid) } else { Err(duplicate()) });
+        let user_changes = users.entry(name).or_insert_with(|| Ok(Vec::new()));
         match change {
-            Ok(one) => of_user.iter_mut().for_each(|changes| changes.push(one.clone())),
-            Err(fault) => *of_user = Err(fault),
+            Ok(valid) => user_changes.iter_mut().for_each(|changes| changes.push(valid.clone())),
+            Err(api_error) => *user_changes = Err(api_error),
         }
     }
     let names: Vec<&str> = users.keys().copied().collect();
-    let asked: Vec<Result<Vec<Change>, Fault>> = users.into_values().collect();
-    let (count, wanted) = (asked.len(), asked);
+    let requested: Vec<Result<Vec<Change>, Fault>> = users.into_values().collect();
+    let (count, per_user) = (requested.len(), requested);
     let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
-        let known = catalog.image().credentials();
-        let outcomes: Vec<Result<(), Fault>> = wanted.iter().map(|of_user| check(known, of_user)).collect();
-        let good = wanted.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-        let records = good.flat_map(|(of_user, _)| of_user.iter().flatten()).map(|(key, credential)| {
-            let key = key.clone();
-            match credential.clone() {
-                Some(credential) => MetadataRecord::CredentialSet { key, credential },
-                None => MetadataRecord::CredentialRemoved { key },
-            }
-        });
+        let existing = catalog.image().credentials();
+        let outcomes: Vec<Result<(), Fault>> =
+            per_user.iter().map(|user_changes| check(existing, user_changes)).collect();
+        let accepted = per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+        let records =
+            accepted.flat_map(|(user_changes, _)| user_changes.iter().flatten()).map(|(key, credential)| {
+                let key = key.clone();
+                match credential.clone() {
+                    Some(credential) => MetadataRecord::CredentialSet { key, credential },
+                    None => MetadataRecord::CredentialRemoved { key },
+                }
+            });
         (records.collect(), outcomes)
     });
     let outcomes = change.await.unwrap_or_else(|error| vec![Err(of_control(&error)); count]);
@@ -110,9 +113,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-fn check(known: &Credentials, of_user: &Result<Vec<Change>, Fault>) -> Result<(), Fault> {
-    let changes = of_user.as_ref().map_err(Clone::clone)?;
-    let missing = changes.iter().any(|(key, credential)| credential.is_none() && !known.contains_key(key));
+fn check(existing: &Credentials, user_changes: &Result<Vec<Change>, Fault>) -> Result<(), Fault> {
+    let changes = user_changes.as_ref().map_err(Clone::clone)?;
+    let missing = changes.iter().any(|(key, credential)| credential.is_none() && !existing.contains_key(key));
     let message = || "Attempt to delete a user credential that does not exist".to_owned();
     if missing { Err((ErrorCode::ResourceNotFound, message())) } else { Ok(()) }
 }

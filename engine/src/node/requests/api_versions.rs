@@ -1,5 +1,5 @@
-//! ApiVersions (18): what this broker speaks. Answered at any version, so that a newer client learns
-//! what to fall back to.
+//! ApiVersions (18): lists the supported APIs, versions and features. A request of any version gets a response, so
+//! that a newer client learns which version to fall back to.
 
 use std::borrow::Cow;
 
@@ -13,28 +13,28 @@ use crate::metadata::{Image, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     if !call.header.is_served() {
-        // The body is not looked at: it is in a version that is unknown here.
+        // The body cannot be decoded, because its version is unknown.
         call.answer_at(0, &Response::advertised(ErrorCode::UnsupportedVersion, SERVED));
         return Ok(());
     }
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    let refused = if request.is_valid(version) {
+    let error = if request.is_valid(version) {
         misdirected(&call, &request)
     } else {
         Some(ErrorCode::InvalidRequest)
     };
-    // As Kafka does: who is refused is told no keys.
-    let keys = if refused.is_some() { &[] } else { SERVED };
-    let mut response = Response::advertised(refused.unwrap_or_default(), keys);
-    if refused.is_none() {
+    // As in Kafka, these error responses list no API keys.
+    let keys = if error.is_some() { &[] } else { SERVED };
+    let mut response = Response::advertised(error.unwrap_or_default(), keys);
+    if error.is_none() {
         name_features(call.core.catalog().image(), &mut response);
     }
     call.answer(&response);
     Ok(())
 }
 
-/// Newer producers go by this: from level 2 on each end of a transaction gives them another epoch.
+/// Advertises `transaction.version`. From level 2, producers expect an epoch bump at the end of each transaction.
 fn name_features(image: &Image, response: &mut Response<'_>) {
     let name = Cow::Borrowed(TRANSACTION_VERSION);
     let max_version = TRANSACTION_VERSION_MAX as i16;
@@ -48,8 +48,8 @@ fn name_features(image: &Image, response: &mut Response<'_>) {
     }
 }
 
-/// What a client is told that believes to speak to another broker (KIP-1242): an address may have been given
-/// to another one since. It names a cluster and a broker of it, or neither.
+/// Returns an error if the client meant to reach a different broker, which happens when an address is reassigned
+/// (KIP-1242). A request must specify both the cluster ID and the node ID, or neither.
 fn misdirected<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>) -> Option<ErrorCode> {
     let node = &call.core.node;
     match (request.cluster_id, request.node_id) {

@@ -1,4 +1,4 @@
-//! One request, and where its answer goes.
+//! The context passed to a request handler, the per-connection state, and the errors that close a connection.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use crate::node::measure::counters::Reason;
 use crate::node::view::View;
 use crate::security::{Login, Who};
 
-/// Lets others on between the items of a long request.
+/// Periodically yields to other tasks while a handler iterates over the items of a large request.
 pub(crate) struct Pace<'a, R: Runtime> {
     core: &'a Core<R>,
     items: u32,
@@ -28,12 +28,12 @@ pub(crate) struct Pace<'a, R: Runtime> {
 }
 
 impl<'a, R: Runtime> Pace<'a, R> {
-    /// A request's first item comes.
+    /// Creates a pacer. Call this before processing the first item.
     pub(crate) fn begin(core: &'a Core<R>) -> Self {
         Pace { core, items: 0, work: core.begin_work() }
     }
 
-    /// An item is done.
+    /// Counts one item, and offers to yield after every [`ITEMS_AT_ONCE`] items.
     pub(crate) async fn step(&mut self) {
         self.items += 1;
         if self.items.is_multiple_of(ITEMS_AT_ONCE) {
@@ -42,24 +42,24 @@ impl<'a, R: Runtime> Pace<'a, R> {
     }
 }
 
-/// One connection.
+/// The state that request handlers keep for one connection.
 pub struct Session<R: Runtime> {
     pub(super) peer: SocketAddr,
-    /// Which listener: what its clients are told as addresses.
+    /// The index of the listener, which determines the addresses advertised to the client.
     pub(crate) listener: usize,
-    /// Which core it belongs to, if it reads.
+    /// Decides whether a consumer's connection should migrate to another core.
     pub(crate) home: Home,
-    /// Who it is.
+    /// The client's principal and address.
     pub(crate) who: Rc<Who>,
-    /// Where it is in that; `None` on a listener without logins.
+    /// The SASL state, or `None` on a listener without SASL.
     pub(crate) login: Option<Box<Login>>,
-    /// How much it may take, and until when it rests.
+    /// The client's quotas and throttle deadline.
     pub(crate) throttle: Throttle,
-    /// Memory that its fetches use again and again.
+    /// Buffers reused by successive fetches.
     pub(crate) fetch: FetchScratch<R>,
 }
 
-/// One request that is neither Produce nor Fetch, and where its answer goes.
+/// A request being handled, with its connection state and outbox. Used by every API except Produce.
 pub(crate) struct Call<'a, R: Runtime> {
     pub(crate) core: &'a Rc<Core<R>>,
     pub(crate) session: &'a mut Session<R>,
@@ -69,47 +69,47 @@ pub(crate) struct Call<'a, R: Runtime> {
 }
 
 impl<'a, R: Runtime> Call<'a, R> {
-    /// The version of the request, and of the answer.
+    /// Returns the API version of the request and its response.
     pub(crate) fn version(&self) -> i16 {
         self.header.api_version
     }
 
-    /// How the cluster looks to the client.
+    /// Returns the cluster as presented on the client's listener.
     pub(crate) fn view(&self) -> View<'a> {
         self.core.node.view(self.session.listener)
     }
 
-    /// Where the client is, as Kafka shows it in groups.
+    /// Returns the client's address in the format that Kafka uses for group members.
     pub(crate) fn client_host(&self) -> String {
         format!("/{}", self.session.peer.ip())
     }
 
-    /// What the client may do.
+    /// Returns the handle for authorizing this client's operations.
     pub(crate) fn permit(&self) -> Permit {
         Permit::of(self.core, &self.session.who)
     }
 
-    /// Tells the audit log that the client has changed what has these names, if there are any.
+    /// Records in the audit log that the client changed the named resources. Does nothing if `names` is empty.
     pub(crate) fn did(&self, action: &str, names: impl IntoIterator<Item = impl ToString>) {
         let names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
         self.core.audit.changed(self.core.now(), &self.session.who, action, &names);
     }
 
-    /// Reads the body.
+    /// Decodes the request body.
     pub(crate) fn decode<M: Message<'a>>(&mut self) -> Result<M, Refused> {
         Ok(M::decode(self.header.api_version, &mut self.body)?)
     }
 
-    /// Answers, and says how long the client has to rest.
+    /// Queues the response, setting `throttle_time_ms` if the client is over its quota.
     pub(crate) fn answer<'b, M: Message<'b> + Clone>(&self, body: &M) {
         let mut body = Cow::Borrowed(body);
-        if let rest_ms @ 1.. = self.session.throttle.rest_ms(self.core) {
-            body.to_mut().throttle(rest_ms);
+        if let throttle_time_ms @ 1.. = self.session.throttle.rest_ms(self.core) {
+            body.to_mut().throttle(throttle_time_ms);
         }
         self.answer_at(self.header.api_version, &*body);
     }
 
-    /// Answers in another version than asked.
+    /// Queues a response encoded in `version`, which may differ from the request's version.
     pub(crate) fn answer_at<'b, M: Message<'b>>(&self, version: i16, body: &M) {
         let mut writer = self.out.buffers().writer();
         let header = ResponseHeader { correlation_id: self.header.correlation_id };
@@ -118,47 +118,47 @@ impl<'a, R: Runtime> Call<'a, R> {
     }
 }
 
-/// A request that closes its connection.
+/// A request failure that closes the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refused {
-    /// It does not parse, or is not served.
+    /// The request cannot be decoded, or its API key or version is unsupported.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
-    /// A consumer's port was asked for a replica's data.
-    #[error("a request of a replica on a client's port")]
+    /// The request has a replica ID, but replication does not use the client listeners.
+    #[error("replica requests are not accepted on a client listener")]
     Replica,
-    /// More items than a request may have.
+    /// The request exceeds the limit on topics, partitions or other items.
     #[error("{got} items in one request, at most {max} are allowed")]
     TooMany {
-        /// How many.
+        /// The number of items in the request.
         got: usize,
         /// The limit.
         max: usize,
     },
-    /// A Produce with acks=0 failed.
-    #[error("acks=0 and an error")]
+    /// A Produce with acks=0 failed. Closing the connection is the only way to signal this.
+    #[error("a Produce request with acks=0 failed")]
     Silent,
-    /// A client that has not logged in asks for something else.
-    #[error("a request of a client that has not logged in")]
+    /// The request requires authentication, which is incomplete or has expired.
+    #[error("request from an unauthenticated client")]
     Stranger,
     /// A request before authentication exceeds the listener's limit.
     #[error("a request before authentication exceeds sasl.server.max.receive.size ({0} bytes)")]
     LoginTooLarge(usize),
-    /// A login failed, and the client was told why.
-    #[error("the login failed")]
+    /// SASL authentication failed. The error response, if the protocol has one, is already queued.
+    #[error("authentication failed")]
     Login,
 }
 
 impl Refused {
-    /// Refuses a request of more items than that.
+    /// Rejects a request that has more than `max` items.
     pub(crate) fn above(max: usize, got: usize) -> Result<(), Refused> {
         if got > max { Err(Refused::TooMany { got, max }) } else { Ok(()) }
     }
 
-    /// Refuses a request whose topics or resources name more than [`ITEMS_PER_REQUEST_MAX`] partitions or
-    /// settings, given how many each names. One that names none counts as one, for it is answered too.
-    pub(crate) fn above_items(named: impl Iterator<Item = usize>) -> Result<(), Refused> {
-        Refused::above(ITEMS_PER_REQUEST_MAX, named.map(|count| count.max(1)).sum())
+    /// Rejects a request with more than [`ITEMS_PER_REQUEST_MAX`] partitions or settings in total. `counts` has one
+    /// element per topic or resource. An empty topic or resource counts as one, because it also gets a result.
+    pub(crate) fn above_items(counts: impl Iterator<Item = usize>) -> Result<(), Refused> {
+        Refused::above(ITEMS_PER_REQUEST_MAX, counts.map(|count| count.max(1)).sum())
     }
 
     pub(super) fn reason(self) -> Reason {

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe (69): groups of the new protocol in full (KIP-848).
+//! ConsumerGroupDescribe (69): describes groups that use the consumer rebalance protocol (KIP-848).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -20,10 +20,10 @@ use crate::node::coordinators::host::Unready;
 use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-/// A member of the classic protocol.
+/// The member type code for the classic protocol.
 const CLASSIC: i8 = 0;
 
-/// A member of the new protocol.
+/// The member type code for the consumer protocol.
 const CONSUMER: i8 = 1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -31,52 +31,52 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Refused::above(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
     let permit = call.permit();
     let mut groups = Vec::with_capacity(request.group_ids.len());
-    let mut told = Told::default();
+    let mut budget = Told::default();
     for name in &request.group_ids {
-        if !told.is_new(name) {
+        if !budget.is_new(name) {
             continue;
         }
-        let refused = |error_code, message| DescribedGroup {
+        let failed = |error_code, message| DescribedGroup {
             error_code,
             error_message: message,
             group_id: Cow::Borrowed(*name),
             ..DescribedGroup::default()
         };
         if let Err(code) = permit.group(Operation::Describe, name) {
-            groups.push(refused(code, None));
+            groups.push(failed(code, None));
             continue;
         }
-        if told.is_full() {
-            groups.push(refused(ErrorCode::CoordinatorNotAvailable, None));
+        if budget.is_full() {
+            groups.push(failed(ErrorCode::CoordinatorNotAvailable, None));
             continue;
         }
         let mut group = match describe(call.core, name).await {
             Ok(Some(described)) => {
-                told.bytes += described.bytes();
+                budget.bytes += described.bytes();
                 let group = of(described, &call.core.catalog());
-                let hidden = group
+                let denied = group
                     .members
                     .iter()
                     .flat_map(topic_names)
                     .find_map(|name| permit.topic(Operation::Describe, name).err());
-                match hidden {
+                match denied {
                     Some(code) => {
                         let text =
                             "The described group uses topics that the client is not authorized to describe.";
-                        refused(code, Some(Cow::Borrowed(text)))
+                        failed(code, Some(Cow::Borrowed(text)))
                     }
                     None => group,
                 }
             }
             Ok(None) => {
                 let text = format!("Group {name} is not a consumer group.");
-                refused(ErrorCode::GroupIdNotFound, Some(Cow::Owned(text)))
+                failed(ErrorCode::GroupIdNotFound, Some(Cow::Owned(text)))
             }
-            Err(unready) => refused(group::of_unready(unready), None),
+            Err(unready) => failed(group::of_unready(unready), None),
         };
         if !group.error_code.is_err() {
-            let may = permit.operations(operations::GROUP, ResourceType::Group, name);
-            group.authorized_operations = operations::told(request.include_authorized_operations, may);
+            let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
+            group.authorized_operations = operations::told(request.include_authorized_operations, authorized);
         }
         groups.push(group);
     }
@@ -95,9 +95,9 @@ async fn describe<R: Runtime>(
     core: &Rc<Core<R>>,
     name: &str,
 ) -> Result<Option<DescribedConsumerGroup>, Unready> {
-    let Place { partition, core: at } = group::coordinator_of(core, name)?;
+    let Place { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
-    core.call(at, move |core| async move { core.consumer_group_described(partition, &name) }).await
+    core.call(owner, move |core| async move { core.consumer_group_described(partition, &name) }).await
 }
 
 fn of(described: DescribedConsumerGroup, catalog: &Catalog) -> DescribedGroup<'static> {
@@ -128,7 +128,7 @@ fn member(m: DescribedConsumer, catalog: &Catalog) -> Member<'static> {
     }
 }
 
-/// Partitions of topics that still exist, with their names.
+/// Groups assigned partitions by topic and adds the topic names. Deleted topics are omitted.
 fn assignment(parts: &BTreeSet<PartitionKey>, catalog: &Catalog) -> Assignment<'static> {
     let topics = by_topic(parts, |topic, partitions| {
         let entry = catalog.topic_by_id(topic)?;

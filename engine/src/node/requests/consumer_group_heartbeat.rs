@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (68): the new group protocol, all in one call (KIP-848).
+//! ConsumerGroupHeartbeat (68): joining, heartbeating and leaving in the consumer rebalance protocol (KIP-848).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -22,20 +22,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let owned: usize = request.topic_partitions.iter().flatten().map(|t| t.partitions.len()).sum();
     Refused::above(ITEMS_PER_REQUEST_MAX, names + owned)?;
     let permit = call.permit();
-    let hidden =
+    let topic_checks =
         request.subscribed_topic_names.iter().flatten().map(|n| permit.topic(Operation::Describe, n));
-    let may =
-        permit.group(Operation::Read, request.group_id).and_then(|()| hidden.collect::<Result<(), _>>());
-    if let Err(error_code) = may {
+    let authorized = permit
+        .group(Operation::Read, request.group_id)
+        .and_then(|()| topic_checks.collect::<Result<(), _>>());
+    if let Err(error_code) = authorized {
         call.answer(&Response { error_code, ..Response::default() });
         return Ok(());
     }
-    // Clients of version 0 get their id from us (KIP-1082).
+    // In version 0 the broker generates the member ID. In later versions the client does (KIP-1082).
     let member = match request.member_id {
         "" if version == 0 && request.member_epoch == 0 => call.core.runtime.random_id().to_string(),
         member => member.to_owned(),
     };
-    let ask = ConsumerHeartbeatAsk {
+    let command = ConsumerHeartbeatAsk {
         group: request.group_id.to_owned(),
         member: member.clone(),
         epoch: request.member_epoch,
@@ -50,20 +51,20 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         client_id: call.header.client_id.take().unwrap_or_default().into_owned(),
         client_host: call.client_host(),
     };
-    let answer = match group::ask(call.core, request.group_id, Ask::ConsumerHeartbeat(ask)).await {
-        Ok(Answer::ConsumerHeartbeat(answer)) => answer,
-        Ok(other) => unreachable!("a heartbeat is answered with {other:?}"),
+    let result = match group::ask(call.core, request.group_id, Ask::ConsumerHeartbeat(command)).await {
+        Ok(Answer::ConsumerHeartbeat(result)) => result,
+        Ok(other) => unreachable!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
         Err(error_code) => {
             call.answer(&Response { error_code, ..Response::default() });
             return Ok(());
         }
     };
-    let response = match answer {
-        Ok(answer) => Response {
-            member_id: Some(Cow::Owned(answer.member)),
-            member_epoch: answer.epoch,
-            heartbeat_interval_ms: i32::try_from(answer.interval.as_millis()).unwrap_or(i32::MAX),
-            assignment: answer
+    let response = match result {
+        Ok(result) => Response {
+            member_id: Some(Cow::Owned(result.member)),
+            member_epoch: result.epoch,
+            heartbeat_interval_ms: i32::try_from(result.interval.as_millis()).unwrap_or(i32::MAX),
+            assignment: result
                 .assignment
                 .map(|parts| Assignment { topic_partitions: by_topic(&parts, topic_partitions) }),
             ..Response::default()
@@ -91,7 +92,7 @@ fn topic_partitions(topic: TopicId, partitions: Vec<i32>) -> TopicPartitions {
     TopicPartitions { topic_id: topic.0, partitions }
 }
 
-/// Partitions, topic by topic.
+/// Groups partitions by topic and calls `make` once per topic.
 pub(crate) fn by_topic<T>(
     parts: &BTreeSet<PartitionKey>,
     mut make: impl FnMut(TopicId, Vec<i32>) -> T,

@@ -1,4 +1,4 @@
-//! CreateAcls (30): somebody may do something from now on, or may not.
+//! CreateAcls (30): adds ACLs to the cluster metadata.
 
 use wire::ErrorCode;
 use wire::create_acls::{CreationResult, Request, Response};
@@ -12,32 +12,36 @@ use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requested_change::ChangeTimeout;
 
-/// More entries than any installation has: each decision looks at those for one name alone, but each core keeps all.
+/// The maximum number of ACLs in a cluster, well above practical needs. It bounds memory: an authorization check
+/// examines only the ACLs for one name, but every core stores all of them.
 const ACLS_MAX: usize = 200_000;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.creations.len())?;
     let permit = call.permit();
-    let may = match call.core.catalog().authorizer() {
+    let authorized = match call.core.catalog().authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
         Some(_) => permit.cluster(Operation::Alter).map_err(of_permit),
     };
     let mut outcomes: Vec<Result<Acl, Fault>> =
-        request.creations.iter().map(|new| may.clone().and_then(|()| created(new))).collect();
-    let wanted: Vec<Acl> = outcomes.iter().flatten().cloned().collect();
-    if !wanted.is_empty() {
+        request.creations.iter().map(|new| authorized.clone().and_then(|()| created(new))).collect();
+    let valid: Vec<Acl> = outcomes.iter().flatten().cloned().collect();
+    if !valid.is_empty() {
         let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
-            let known = catalog.image().acls();
-            if known.len() + wanted.len() > ACLS_MAX {
-                let message = format!("a cluster has at most {ACLS_MAX} ACLs");
+            let existing = catalog.image().acls();
+            if existing.len() + valid.len() > ACLS_MAX {
+                let message = format!("the request would exceed the limit of {ACLS_MAX} ACLs per cluster");
                 return (Vec::new(), Err((ErrorCode::PolicyViolation, message)));
             }
-            let new = wanted.iter().filter(|acl| !known.contains(acl));
+            let new = valid.iter().filter(|acl| !existing.contains(acl));
             (new.map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }).collect(), Ok(()))
         });
-        if let Err(fault) = change.await.unwrap_or_else(|error| Err(of_control(&error))) {
-            outcomes.iter_mut().filter(|outcome| outcome.is_ok()).for_each(|one| *one = Err(fault.clone()));
+        if let Err(api_error) = change.await.unwrap_or_else(|error| Err(of_control(&error))) {
+            outcomes
+                .iter_mut()
+                .filter(|outcome| outcome.is_ok())
+                .for_each(|failed| *failed = Err(api_error.clone()));
         }
     }
     call.did("created ACLs", outcomes.iter().flatten());

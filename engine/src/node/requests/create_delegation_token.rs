@@ -1,4 +1,4 @@
-//! CreateDelegationToken (38): a token that stands for who asks (KIP-48), or for another user (KIP-373).
+//! CreateDelegationToken (38): issues a delegation token for the requester (KIP-48) or for another user (KIP-373).
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.renewers.len())?;
     let requester = call.session.who.principal.to_string();
-    let wish = TokenWish {
+    let spec = TokenWish {
         id: call.core.runtime.random_id().simple().to_string(),
         owner: match request.owner_principal_name {
             None | Some("") => requester.clone(),
@@ -33,32 +33,32 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         lifetime_ms: request.max_lifetime_ms,
     };
     let mut response: Response<'_> =
-        create(&call, wish.clone()).await.unwrap_or_else(|error_code| Response {
+        create(&call, spec.clone()).await.unwrap_or_else(|error_code| Response {
             error_code,
             issue_timestamp_ms: -1,
             expiry_timestamp_ms: -1,
             max_timestamp_ms: -1,
             ..Response::default()
         });
-    (response.principal_type, response.principal_name) = parts(&wish.owner);
+    (response.principal_type, response.principal_name) = parts(&spec.owner);
     (response.token_requester_principal_type, response.token_requester_principal_name) =
-        parts(&wish.requester);
+        parts(&spec.requester);
     call.answer(&response);
     Ok(())
 }
 
-async fn create<R: Runtime>(call: &Call<'_, R>, wish: TokenWish) -> Result<Response<'static>, ErrorCode> {
+async fn create<R: Runtime>(call: &Call<'_, R>, spec: TokenWish) -> Result<Response<'static>, ErrorCode> {
     let (core, settings) = (call.core, admit(call)?.clone());
-    if wish.owner != wish.requester {
-        call.permit().user(Operation::CreateTokens, &wish.owner)?;
+    if spec.owner != spec.requester {
+        call.permit().user(Operation::CreateTokens, &spec.owner)?;
     }
-    if wish.renewers.iter().chain([&wish.owner]).any(|principal| parts(principal).0 != "User") {
+    if spec.renewers.iter().chain([&spec.owner]).any(|principal| parts(principal).0 != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
-    let (hmac, now_ms) = (auth::delegation::hmac(&settings.secret_key.0, &wish.id), core.now().wall.0);
+    let (hmac, now_ms) = (auth::delegation::hmac(&settings.secret_key.0, &spec.id), core.now().wall.0);
     let token = {
-        let _place = core.aside.place(0).await;
-        Arc::new(core.runtime.aside(move || wish.issue(&settings, now_ms)).await)
+        let _reservation = core.aside.place(0).await;
+        Arc::new(core.runtime.aside(move || spec.issue(&settings, now_ms)).await)
     };
     let new = token.clone();
     let added = core.change_within(ChangeTimeout::DEFAULT, move |catalog| {

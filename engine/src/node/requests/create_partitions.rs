@@ -20,33 +20,33 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let permit = call.permit();
-    let refused: Vec<Option<Fault>> = request
+    let denied: Vec<Option<Fault>> = request
         .topics
         .iter()
         .map(|topic| permit.topic(Operation::Alter, topic.name).err().map(errors::of_permit))
         .collect();
-    let allowed = request.topics.iter().zip(&refused).filter(|(_, refused)| refused.is_none());
-    let wanted: Vec<GrowTopic> = allowed.map(|(topic, _)| wanted(topic)).collect();
+    let allowed = request.topics.iter().zip(&denied).filter(|(_, denied)| denied.is_none());
+    let expansions: Vec<GrowTopic> = allowed.map(|(topic, _)| wanted(topic)).collect();
     let catalog = call.core.catalog();
     let added = |grown: &GrowTopic| {
         usize::try_from(grown.partitions)
             .ok()?
             .checked_sub(catalog.topic(&grown.name)?.topic.partitions.len())
     };
-    let partitions = if request.validate_only { 0 } else { wanted.iter().filter_map(added).sum() };
-    let outcomes: Vec<Result<(), Fault>> = if wanted.len() > TOPICS_PER_REQUEST_MAX {
+    let partitions = if request.validate_only { 0 } else { expansions.iter().filter_map(added).sum() };
+    let outcomes: Vec<Result<(), Fault>> = if expansions.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
-        vec![Err((ErrorCode::PolicyViolation, message)); wanted.len()]
-    } else if let Err(fault) =
+        vec![Err((ErrorCode::PolicyViolation, message)); expansions.len()]
+    } else if let Err(api_error) =
         call.session.throttle.mutate(call.core, partitions, call.header.api_version >= 3)
     {
-        vec![Err(fault); wanted.len()]
+        vec![Err(api_error); expansions.len()]
     } else {
-        let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, wanted.len());
+        let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, expansions.len());
         let change =
             call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
                 let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
-                let decision = grow_topics(context, &wanted, &INTERNAL_TOPICS, validate_only);
+                let decision = grow_topics(context, &expansions, &INTERNAL_TOPICS, validate_only);
                 (decision.records, decision.replies)
             });
         match change.await {
@@ -57,9 +57,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     };
     let mut outcomes = outcomes.into_iter();
-    let outcomes = refused.into_iter().map(|refused| match refused {
-        Some(fault) => Err(fault),
-        None => outcomes.next().expect("one for each that was allowed"),
+    let outcomes = denied.into_iter().map(|denied| match denied {
+        Some(api_error) => Err(api_error),
+        None => outcomes.next().expect("one result per authorized topic"),
     });
     let results: Vec<TopicResult<'_>> =
         request.topics.iter().zip(outcomes).map(|(topic, outcome)| result(topic, outcome)).collect();

@@ -23,40 +23,45 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let permit = call.permit();
-    let may_all = permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
-    let refusal = |topic: &Topic<'_>| {
-        if may_all { None } else { permit.topic(Operation::Create, topic.name).err() }
+    let can_create_any = permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
+    let denial = |topic: &Topic<'_>| {
+        if can_create_any { None } else { permit.topic(Operation::Create, topic.name).err() }
     };
     let refused = request.topics.iter().filter_map(|topic| {
-        let (code, message) = errors::of_permit(refusal(topic)?);
+        let (code, message) = errors::of_permit(denial(topic)?);
         Some(failed(topic.name.to_owned(), code, message))
     });
     let refused: Vec<TopicResult<'_>> = refused.collect();
-    let wanted: Vec<CreateTopic> =
-        request.topics.iter().filter(|topic| refusal(topic).is_none()).map(wanted).collect();
-    let names: Vec<String> = wanted.iter().map(|w| w.name.clone()).collect();
-    let fails = |code: ErrorCode, message: &str| -> Vec<TopicResult<'static>> {
+    let new_topics: Vec<CreateTopic> =
+        request.topics.iter().filter(|topic| denial(topic).is_none()).map(wanted).collect();
+    let names: Vec<String> = new_topics.iter().map(|t| t.name.clone()).collect();
+    let fail_all = |code: ErrorCode, message: &str| -> Vec<TopicResult<'static>> {
         names.iter().map(|name| failed(name.clone(), code, message.to_owned())).collect()
     };
-    let by_default = call.core.catalog().broker().num_partitions as usize;
+    let default_partitions = call.core.catalog().broker().num_partitions as usize;
     let size = |topic: &CreateTopic| {
-        usize::try_from(topic.partitions).unwrap_or(by_default).max(topic.assignments.len())
+        usize::try_from(topic.partitions).unwrap_or(default_partitions).max(topic.assignments.len())
     };
-    let partitions = if request.validate_only { 0 } else { wanted.iter().map(size).sum() };
-    let mut topics = if wanted.len() > TOPICS_PER_REQUEST_MAX {
+    let partitions = if request.validate_only { 0 } else { new_topics.iter().map(size).sum() };
+    let mut topics = if new_topics.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
-        fails(ErrorCode::PolicyViolation, &message)
+        fail_all(ErrorCode::PolicyViolation, &message)
     } else if let Err((code, message)) =
         call.session.throttle.mutate(call.core, partitions, call.header.api_version >= 6)
     {
-        fails(code, &message)
+        fail_all(code, &message)
     } else {
-        match create(call.core, wanted, request.validate_only, ChangeTimeout::from_millis(request.timeout_ms))
-            .await
+        match create(
+            call.core,
+            new_topics,
+            request.validate_only,
+            ChangeTimeout::from_millis(request.timeout_ms),
+        )
+        .await
         {
             Err(error) => {
                 let (code, message) = errors::of_control(&error);
-                fails(code, &message)
+                fail_all(code, &message)
             }
             Ok(replies) => names
                 .iter()
@@ -77,28 +82,28 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     };
     if !request.validate_only {
-        let made = topics.iter().filter(|topic| !topic.error_code.is_err());
-        call.did("created topics", made.map(|topic| &*topic.name));
+        let succeeded = topics.iter().filter(|topic| !topic.error_code.is_err());
+        call.did("created topics", succeeded.map(|topic| &*topic.name));
     }
     topics.extend(refused);
     call.answer(&Response { topics, ..Response::default() });
     Ok(())
 }
 
-/// Creates topics, or says whether they could be.
+/// Creates the topics, or only validates them if `validate_only` is set.
 pub(crate) async fn create<R: Runtime>(
     core: &Rc<Core<R>>,
-    wanted: Vec<CreateTopic>,
+    new_topics: Vec<CreateTopic>,
     validate_only: bool,
     timeout: ChangeTimeout,
 ) -> Result<Vec<Result<CreatedTopic, ItemRefused>>, ControlError> {
     let cores = core.node.cores;
-    let ids: Vec<Uuid> = wanted.iter().map(|_| core.runtime.random_id()).collect();
+    let ids: Vec<Uuid> = new_topics.iter().map(|_| core.runtime.random_id()).collect();
     core.change_within(timeout, move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
         let mut ids = ids.iter().copied();
-        let new_id = || ids.next().expect("one for each topic");
-        let decision = create_topics(context, &wanted, validate_only, new_id);
+        let new_id = || ids.next().expect("one ID per topic");
+        let decision = create_topics(context, &new_topics, validate_only, new_id);
         (decision.records, decision.replies)
     })
     .await

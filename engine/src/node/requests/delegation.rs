@@ -1,4 +1,4 @@
-//! What the APIs of delegation tokens share.
+//! Shared by the delegation token APIs.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,8 @@ use crate::io::Runtime;
 use crate::node::requested_change::ChangeTimeout;
 use crate::security::{TokenChange, TokenRefusal};
 
-/// The settings, for a client that may deal in tokens: it has proved who it is, and not by a token, which could else live for ever.
+/// Checks that the client may use the token APIs and returns the token settings. The client must be authenticated,
+/// and not with a delegation token, or it could extend its own access indefinitely.
 pub(super) fn admit<'a, R: Runtime>(call: &Call<'a, R>) -> Result<&'a DelegationSettings, ErrorCode> {
     if call.session.who.is_anonymous() || call.session.who.by_token {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
@@ -19,7 +20,7 @@ pub(super) fn admit<'a, R: Runtime>(call: &Call<'a, R>) -> Result<&'a Delegation
     call.core.node.settings.security.delegation.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)
 }
 
-/// The kind and the name of a principal.
+/// Splits a principal into its type and name.
 pub(super) fn parts(principal: &str) -> (Cow<'_, str>, Cow<'_, str>) {
     let (kind, name) = principal.split_once(':').unwrap_or_default();
     (kind.into(), name.into())
@@ -34,7 +35,7 @@ pub(super) fn code(refusal: TokenRefusal) -> ErrorCode {
     }
 }
 
-/// Changes the token with this HMAC: its end, in ms since 1970.
+/// Renews or expires the token with this HMAC. Returns its new expiry time in milliseconds since the Unix epoch.
 pub(super) async fn change<R: Runtime>(
     call: &Call<'_, R>,
     hmac: &[u8],

@@ -1,4 +1,4 @@
-//! DeleteAcls (31): entries that fit are forgotten.
+//! DeleteAcls (31): deletes the ACLs that match the given filters.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,17 +15,17 @@ use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requested_change::ChangeTimeout;
 
-/// Entries that one request deletes at most, as in Kafka.
+/// The maximum number of ACLs that one request may delete, as in Kafka.
 const DELETED_MAX: usize = 10_000;
 
-/// Filters times entries that one request may hold core 0 up for.
+/// The limit on filters times ACLs for one request, which bounds how long the request blocks core 0.
 const LOOKS_MAX: usize = 20_000_000;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.filters.len())?;
     let permit = call.permit();
-    let may = match call.core.catalog().authorizer() {
+    let authorized = match call.core.catalog().authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
         Some(_) => permit.cluster(Operation::Alter).map_err(of_permit),
     };
@@ -41,25 +41,25 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         ))
     };
     let filters: Vec<Result<Filter, Fault>> =
-        request.filters.iter().map(|asked| may.clone().and_then(|()| filter(asked))).collect();
-    let asked = filters.clone();
+        request.filters.iter().map(|requested| authorized.clone().and_then(|()| filter(requested))).collect();
+    let requested = filters.clone();
     let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
-        let known = catalog.image().acls();
-        let (mut looks, mut matches) = (0, 0);
+        let existing = catalog.image().acls();
+        let (mut comparisons, mut matches) = (0, 0);
         let found = |filter: &Result<Filter, Fault>| -> Result<Vec<Acl>, Fault> {
             let filter = filter.as_ref().map_err(Clone::clone)?;
-            let too_much = || (ErrorCode::InvalidRequest, format!("one request deletes at most {DELETED_MAX} ACLs, by few filters: send this one alone, or a narrower one"));
-            looks += known.len();
-            if looks > LOOKS_MAX {
-                return Err(too_much());
+            let limit_error = || (ErrorCode::InvalidRequest, format!("too many filters or more than {DELETED_MAX} matching ACLs; send this filter separately or narrow it"));
+            comparisons += existing.len();
+            if comparisons > LOOKS_MAX {
+                return Err(limit_error());
             }
-            let found: Vec<&Acl> = known.iter().filter(|acl| filter.fits(acl)).collect();
+            let found: Vec<&Acl> = existing.iter().filter(|acl| filter.fits(acl)).collect();
             matches += found.len();
-            if matches > DELETED_MAX { Err(too_much()) } else { Ok(found.into_iter().cloned().collect()) }
+            if matches > DELETED_MAX { Err(limit_error()) } else { Ok(found.into_iter().cloned().collect()) }
         };
-        let found: Vec<Result<Vec<Acl>, Fault>> = asked.iter().map(found).collect();
-        let gone: BTreeSet<Acl> = found.iter().flatten().flatten().cloned().collect();
-        (gone.into_iter().map(|acl| MetadataRecord::AclRemoved { acl }).collect(), found)
+        let found: Vec<Result<Vec<Acl>, Fault>> = requested.iter().map(found).collect();
+        let deleted: BTreeSet<Acl> = found.iter().flatten().flatten().cloned().collect();
+        (deleted.into_iter().map(|acl| MetadataRecord::AclRemoved { acl }).collect(), found)
     });
     let outcomes = match filters.iter().any(Result::is_ok) {
         true => change.await.unwrap_or_else(|error| vec![Err(of_control(&error)); filters.len()]),

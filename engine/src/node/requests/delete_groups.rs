@@ -1,4 +1,4 @@
-//! DeleteGroups (42): empty groups only, with everything that they committed.
+//! DeleteGroups (42): deletes empty groups and their committed offsets.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,23 +17,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Refused::above(ITEMS_PER_REQUEST_MAX, request.groups_names.len())?;
     let mut results = Vec::with_capacity(request.groups_names.len());
     let permit = call.permit();
-    // Each once: the second time it would be gone, and the client told so.
+    // Skip duplicates, because a second deletion would report the group as not found.
     let mut seen = BTreeSet::new();
     for name in request.groups_names.iter().filter(|name| seen.insert(**name)) {
-        let answered = match permit.group(Operation::Delete, name) {
+        let outcome = match permit.group(Operation::Delete, name) {
             Ok(()) => group::ask(call.core, name, Ask::Delete { group: (*name).to_owned() }).await,
             Err(code) => Err(code),
         };
-        let error_code = match answered {
+        let error_code = match outcome {
             Ok(Answer::Delete(result)) => group::code(result),
-            Ok(other) => unreachable!("a deletion is answered with {other:?}"),
+            Ok(other) => unreachable!("unexpected coordinator response to DeleteGroups: {other:?}"),
             Err(code) => code,
         };
-        // Kafka has a text for groups that live elsewhere alone.
+        // Kafka sets an error message only for groups that are coordinated elsewhere.
         results.push(GroupResult { group_id: Cow::Borrowed(name), error_code, error_message: None });
     }
-    let gone = results.iter().filter(|result| !result.error_code.is_err());
-    call.did("deleted groups", gone.map(|result| &*result.group_id));
+    let deleted = results.iter().filter(|result| !result.error_code.is_err());
+    call.did("deleted groups", deleted.map(|result| &*result.group_id));
     call.answer(&Response { results, ..Response::default() });
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! DeleteRecords (21): raises log starts. Answered once the new ones are durable on all in-sync replicas.
+//! DeleteRecords (21): advances log start offsets. The response is sent once they are durable on the whole ISR.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,51 +18,52 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::shard::DeleteRecords;
 
-/// Everything below the high watermark.
+/// The special offset that deletes all records below the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-/// Partitions of one core, and where their answers stand: topic and partition.
+/// The deletions for one core, and the (topic, partition) position of each result in the response.
 type Asked = (Vec<DeleteRecords>, Vec<(usize, usize)>);
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
-    let limit = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
+    let timeout = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    // Each partition once. Of one that is named again the last offset counts, as in Kafka: no more goes than that.
-    let named = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p)));
+    // If a partition is listed more than once, only its last offset is applied, as in Kafka.
+    let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p)));
     let mut last: BTreeMap<(&str, i32), &Partition> =
-        named.map(|(topic, p)| ((topic, p.partition_index), p)).collect();
+        listed.map(|(topic, p)| ((topic, p.partition_index), p)).collect();
     let mut topics: Vec<TopicResult<'_>> = Vec::with_capacity(request.topics.len());
     let mut per_core: BTreeMap<CoreId, Asked> = BTreeMap::new();
-    let mut pace = Pace::begin(call.core);
+    let mut pacer = Pace::begin(call.core);
     for topic in &request.topics {
-        let refused = permit.topic(Operation::Delete, topic.name).err();
+        let denied = permit.topic(Operation::Delete, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for named in &topic.partitions {
-            pace.step().await;
-            let Some(asked) = last.remove(&(topic.name, named.partition_index)) else { continue };
-            let found = match refused {
+        for listed in &topic.partitions {
+            pacer.step().await;
+            let Some(requested) = last.remove(&(topic.name, listed.partition_index)) else { continue };
+            let found = match denied {
                 Some(code) => Err(code),
-                None => look_up(call.core, &catalog, topic, asked),
+                None => look_up(call.core, &catalog, topic, requested),
             };
             let error = match found {
-                Ok((core, wanted)) => {
-                    let (wants, places) = per_core.entry(core).or_default();
-                    wants.push(wanted);
-                    places.push((topics.len(), partitions.len()));
+                Ok((core, deletion)) => {
+                    let (deletions, positions) = per_core.entry(core).or_default();
+                    deletions.push(deletion);
+                    positions.push((topics.len(), partitions.len()));
                     ErrorCode::None
                 }
                 Err(code) => code,
             };
-            partitions.push(failed(asked.partition_index, error));
+            partitions.push(failed(requested.partition_index, error));
         }
         topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
     }
-    for (core, (wants, places)) in per_core {
-        let delete = move |core: Rc<Core<R>>| async move { core.delete_everywhere(&wants, limit).await };
+    for (core, (deletions, positions)) in per_core {
+        let delete =
+            move |core: Rc<Core<R>>| async move { core.delete_everywhere(&deletions, timeout).await };
         let outcomes = call.core.call(core, delete).await;
-        for ((topic, partition), outcome) in places.into_iter().zip(outcomes) {
+        for ((topic, partition), outcome) in positions.into_iter().zip(outcomes) {
             let result = &mut topics[topic].partitions[partition];
             match outcome {
                 Some(Ok(log_start)) => result.low_watermark = log_start.0,
@@ -72,8 +73,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     }
     topics.retain(|topic| !topic.partitions.is_empty());
-    let cut = topics.iter().filter(|topic| topic.partitions.iter().any(|p| !p.error_code.is_err()));
-    call.did("deleted records", cut.map(|topic| &*topic.name));
+    let truncated = topics.iter().filter(|topic| topic.partitions.iter().any(|p| !p.error_code.is_err()));
+    call.did("deleted records", truncated.map(|topic| &*topic.name));
     call.answer(&Response { topics, ..Response::default() });
     Ok(())
 }
@@ -82,16 +83,16 @@ fn look_up<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
     topic: &Topic<'_>,
-    asked: &Partition,
+    requested: &Partition,
 ) -> Result<(CoreId, DeleteRecords), ErrorCode> {
     if catalog.topic(topic.name).is_some_and(|entry| entry.internal) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let (key, state) = named::find_led(core, catalog, topic.name, asked.partition_index)?;
+    let (key, state) = named::find_led(core, catalog, topic.name, requested.partition_index)?;
     if catalog.topic(topic.name).is_some_and(|entry| entry.settings.cleanup == Cleanup::Compact) {
         return Err(ErrorCode::PolicyViolation);
     }
-    let before = (asked.offset != HIGH_WATERMARK).then_some(Offset(asked.offset));
+    let before = (requested.offset != HIGH_WATERMARK).then_some(Offset(requested.offset));
     Ok((core.node.core_of(state), DeleteRecords { key, before }))
 }
 

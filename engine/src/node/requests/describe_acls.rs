@@ -1,4 +1,4 @@
-//! DescribeAcls (29): who may do what.
+//! DescribeAcls (29): lists the ACLs that match a filter.
 
 use std::borrow::Cow;
 
@@ -11,30 +11,30 @@ use super::errors;
 use crate::io::Runtime;
 use crate::metadata::{self, Operation};
 
-/// What whoever asks for ACLs is told, in Kafka's words: tools look for them.
+/// The error message of the ACL APIs when authorization is disabled. It copies Kafka's text, which tools match on.
 pub(crate) const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker";
 
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
-    let asked: Request<'_> = call.decode()?;
+    let request: Request<'_> = call.decode()?;
     let catalog = call.core.catalog();
     let filter = Filter::new((
-        asked.resource_type_filter,
-        asked.resource_name_filter,
-        asked.pattern_type_filter,
-        asked.principal_filter,
-        asked.host_filter,
-        asked.operation,
-        asked.permission_type,
+        request.resource_type_filter,
+        request.resource_name_filter,
+        request.pattern_type_filter,
+        request.principal_filter,
+        request.host_filter,
+        request.operation,
+        request.permission_type,
     ));
-    let may = call.permit().cluster(Operation::Describe).map_err(errors::of_permit);
+    let authorized = call.permit().cluster(Operation::Describe).map_err(errors::of_permit);
     let filter = match catalog.authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
-        Some(_) => may.and(filter),
+        Some(_) => authorized.and(filter),
     };
     let response = match filter {
         Ok(filter) => {
             let mut resources: Vec<Resource<'_>> = Vec::new();
-            // Those of a resource stand together once they are sorted so.
+            // Sorting makes the ACLs of each resource adjacent.
             let mut found: Vec<&metadata::Acl> =
                 catalog.image().acls().iter().filter(|acl| filter.fits(acl)).collect();
             found.sort_by_key(|acl| (acl.resource_type, &acl.name, acl.pattern));

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (48): how much each may take (KIP-546).
+//! DescribeClientQuotas (48): lists the quotas of the entities that match a filter (KIP-546).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +17,8 @@ use crate::metadata::{Amount, Operation, QuotaEntity, Quoted};
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     let catalog = call.core.catalog();
-    let may = call.permit().cluster(Operation::DescribeConfigs).map_err(of_permit);
-    let response = match may.and_then(|()| check(&request.components)) {
+    let authorized = call.permit().cluster(Operation::DescribeConfigs).map_err(of_permit);
+    let response = match authorized.and_then(|()| check(&request.components)) {
         Ok(()) => {
             let found = catalog.image().quotas().iter().filter(|(entity, _)| fits(&request, entity));
             let entry = |(entity, amounts): (&QuotaEntity, &BTreeMap<String, Amount>)| Entry {
@@ -41,46 +41,49 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Whether an entity has all that is asked for; where that is strict, and nothing else.
+/// Returns whether an entity matches every filter component. A strict filter also excludes entities that have
+/// additional components.
 fn fits(request: &Request<'_>, entity: &QuotaEntity) -> bool {
-    let one = |component: &Component<'_>| {
+    let component_matches = |component: &Component<'_>| {
         let part = quota_entity::part(entity, component.entity_type).and_then(Option::as_ref);
         match (component.match_type, component.r#match, part) {
-            (MATCH_EXACT, Some(name), Some(Quoted::Name(own))) => own == name,
+            (MATCH_EXACT, Some(name), Some(Quoted::Name(entity_name))) => entity_name == name,
             (MATCH_DEFAULT, _, Some(Quoted::Default)) | (MATCH_ANY, _, Some(_)) => true,
             _ => false,
         }
     };
     let parts = [&entity.user, &entity.client_id, &entity.ip].into_iter().flatten().count();
-    request.components.iter().all(one) && (!request.strict || parts == request.components.len())
+    request.components.iter().all(component_matches) && (!request.strict || parts == request.components.len())
 }
 
-/// Whether there could be an entity that fits.
+/// Rejects filters that are malformed or could never match an entity.
 fn check(components: &[Component<'_>]) -> Result<(), Fault> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let mut types = BTreeSet::new();
     for component in components {
-        let of = component.entity_type;
+        let entity_type = component.entity_type;
         match (component.match_type, component.r#match) {
             (MATCH_EXACT, Some(_)) | (MATCH_DEFAULT | MATCH_ANY, None) => {}
-            (MATCH_EXACT, None) => return invalid(format!("no name to match for {of:.249}")),
+            (MATCH_EXACT, None) => {
+                return invalid(format!("an exact match on {entity_type:.249} requires a name"));
+            }
             (MATCH_DEFAULT | MATCH_ANY, Some(_)) => {
-                return invalid(format!("a name, but not to match it, for {of:.249}"));
+                return invalid(format!("a name for {entity_type:.249} is only valid with an exact match"));
             }
             (other, _) => return invalid(format!("unknown match type {other}")),
         }
-        if of.is_empty() {
-            return invalid("an entity type is empty".to_owned());
+        if entity_type.is_empty() {
+            return invalid("entity type must not be empty".to_owned());
         }
-        if !matches!(of, "user" | "client-id" | "ip") {
-            return Err((ErrorCode::UnsupportedVersion, format!("unknown entity type {of:.249}")));
+        if !matches!(entity_type, "user" | "client-id" | "ip") {
+            return Err((ErrorCode::UnsupportedVersion, format!("unknown entity type {entity_type:.249}")));
         }
-        if !types.insert(of) {
-            return invalid(format!("entity type {of} is named twice"));
+        if !types.insert(entity_type) {
+            return invalid(format!("duplicate entity type {entity_type}"));
         }
     }
     if types.contains("ip") && types.len() > 1 {
-        return invalid("an ip is limited by itself, not together with a user or a client id".to_owned());
+        return invalid("an IP filter cannot be combined with a user or client ID filter".to_owned());
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! DescribeCluster (60): the brokers.
+//! DescribeCluster (60): returns the cluster ID, the controller and the brokers.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,17 +23,17 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         ..Response::default()
     };
     if request.endpoint_type == ENDPOINT_BROKER {
-        let tells_cores = request.ringlog_include_cores
+        let include_cores = request.ringlog_include_cores
             && call.permit().sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
-        let leads = &if tells_cores { catalog.image().leads_by_core() } else { BTreeMap::new() };
-        let told = |is_fenced| {
+        let leader_counts = &if include_cores { catalog.image().leads_by_core() } else { BTreeMap::new() };
+        let to_broker = |is_fenced| {
             move |b: NodeAddress| Broker {
                 broker_id: b.id,
                 host: b.host.into(),
                 port: b.port.into(),
                 rack: b.rack.map(Cow::Owned),
                 is_fenced,
-                ringlog_leads_by_core: leads
+                ringlog_leads_by_core: leader_counts
                     .get(&NodeId(b.id))
                     .into_iter()
                     .flatten()
@@ -41,9 +41,9 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
                     .collect(),
             }
         };
-        response.brokers = call.view().nodes(catalog.image()).into_iter().map(told(false)).collect();
+        response.brokers = call.view().nodes(catalog.image()).into_iter().map(to_broker(false)).collect();
         if request.include_fenced_brokers {
-            response.brokers.extend(call.view().fenced(catalog.image()).into_iter().map(told(true)));
+            response.brokers.extend(call.view().fenced(catalog.image()).into_iter().map(to_broker(true)));
         }
         response.cluster_authorized_operations = operations::told(
             request.include_cluster_authorized_operations,
@@ -51,10 +51,11 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         );
     } else if request.endpoint_type == ENDPOINT_CONTROLLER {
         response.error_code = ErrorCode::MismatchedEndpointType;
-        response.error_message = Some("a broker was asked for the controllers".into());
+        response.error_message =
+            Some("controller endpoints cannot be described through a broker endpoint".into());
     } else {
         response.error_code = ErrorCode::UnsupportedEndpointType;
-        response.error_message = Some(format!("no endpoint is of type {}", request.endpoint_type).into());
+        response.error_message = Some(format!("unsupported endpoint type {}", request.endpoint_type).into());
     }
     call.answer(&response);
     Ok(())

@@ -1,4 +1,4 @@
-//! DescribeConfigs (32): every setting with its value, where that comes from, and what it does.
+//! DescribeConfigs (32): returns the value, source and documentation of each setting.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,40 +20,41 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-/// Memory that the settings in one answer take, before those of the last resource: more than 10,000 topics
-/// without texts. The answer itself is shorter; common clients take none above 100 MB.
+/// Once the settings in a response use this much memory, the remaining resources get an error. This fits more than
+/// 10,000 topics without documentation. The encoded response is smaller, and common clients reject one above 100 MB.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Different sets of topics' own settings that are worked out once for all topics that have them.
+/// The maximum number of distinct sets of topic overrides whose descriptions are cached during one request.
 const ALIKE_MAX: usize = 64;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.resources.len())?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    let mut desk = Desk { core: call.core, catalog: &catalog, request: &request, alike: BTreeMap::new() };
+    let mut describer =
+        Desk { core: call.core, catalog: &catalog, request: &request, alike: BTreeMap::new() };
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     let mut results = Vec::with_capacity(request.resources.len());
-    for asked in &request.resources {
-        let keys = asked.configuration_keys.as_deref();
-        if !seen.insert((asked.resource_type, asked.resource_name, keys)) {
+    for requested in &request.resources {
+        let keys = requested.configuration_keys.as_deref();
+        if !seen.insert((requested.resource_type, requested.resource_name, keys)) {
             continue;
         }
         let work = call.core.begin_work();
-        let told = if bytes > ANSWER_BYTES_MAX {
-            let message = "the answer is full: ask for fewer resources at once";
+        let outcome = if bytes > ANSWER_BYTES_MAX {
+            let message = "response too large; request fewer resources at a time";
             Err((ErrorCode::PolicyViolation, message.to_owned()))
         } else {
-            may(&permit, Operation::DescribeConfigs, asked.resource_type, asked.resource_name)
-                .and_then(|()| desk.configs(asked))
+            may(&permit, Operation::DescribeConfigs, requested.resource_type, requested.resource_name)
+                .and_then(|()| describer.configs(requested))
         };
         let mut result = ResourceResult {
-            resource_type: asked.resource_type,
-            resource_name: Cow::Borrowed(asked.resource_name),
+            resource_type: requested.resource_type,
+            resource_name: Cow::Borrowed(requested.resource_name),
             ..ResourceResult::default()
         };
-        match told {
+        match outcome {
             Ok(configs) => result.configs = configs,
             Err((code, message)) => {
                 result.error_code = code;
@@ -68,41 +69,41 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// What one request is answered from.
+/// Describes the resources of one request.
 struct Desk<'a, R: Runtime> {
     core: &'a Core<R>,
     catalog: &'a Catalog,
     request: &'a Request<'a>,
-    /// What topics with these settings of their own are told: most topics have the same few.
+    /// Descriptions keyed by topic overrides. Most topics share one of a few sets of overrides.
     alike: BTreeMap<&'a BTreeMap<String, String>, Vec<Config<'static>>>,
 }
 
 impl<R: Runtime> Desk<'_, R> {
-    /// The settings of a resource that are asked for.
-    fn configs(&mut self, asked: &Resource<'_>) -> Result<Vec<Config<'static>>, Fault> {
-        let own = match asked.resource_type {
-            RESOURCE_TOPIC => self.catalog.topic(asked.resource_name).map(|entry| &entry.topic.configs),
+    /// Returns the requested settings of a resource.
+    fn configs(&mut self, requested: &Resource<'_>) -> Result<Vec<Config<'static>>, Fault> {
+        let overrides = match requested.resource_type {
+            RESOURCE_TOPIC => self.catalog.topic(requested.resource_name).map(|entry| &entry.topic.configs),
             _ => None,
         };
-        let wanted = |config: &&Config<'_>| match &asked.configuration_keys {
+        let is_requested = |config: &&Config<'_>| match &requested.configuration_keys {
             None => true,
-            // Some clients send an empty list for all.
+            // Some clients send an empty list to request all settings.
             Some(keys) => keys.is_empty() || keys.contains(&&*config.name),
         };
-        if let Some(configs) = own.and_then(|own| self.alike.get(own)) {
-            return Ok(configs.iter().filter(wanted).cloned().collect());
+        if let Some(configs) = overrides.and_then(|overrides| self.alike.get(overrides)) {
+            return Ok(configs.iter().filter(is_requested).cloned().collect());
         }
-        let described = settings(self.core, self.catalog, asked)?;
+        let described = settings(self.core, self.catalog, requested)?;
         let configs: Vec<_> = described.into_iter().map(|d| config(d, self.request)).collect();
-        let told = configs.iter().filter(wanted).cloned().collect();
-        if let Some(own) = own.filter(|_| self.alike.len() < ALIKE_MAX) {
-            self.alike.insert(own, configs);
+        let selected = configs.iter().filter(is_requested).cloned().collect();
+        if let Some(overrides) = overrides.filter(|_| self.alike.len() < ALIKE_MAX) {
+            self.alike.insert(overrides, configs);
         }
-        Ok(told)
+        Ok(selected)
     }
 }
 
-/// Memory that a setting takes.
+/// Estimates the memory used by a setting's description.
 fn bytes_of(config: &Config<'_>) -> usize {
     let text = |text: &Option<Cow<'_, str>>| text.as_ref().map_or(0, |text| text.len());
     let synonym = |s: &Synonym<'_>| size_of::<Synonym<'_>>() + s.name.len() + text(&s.value);
@@ -113,39 +114,41 @@ fn bytes_of(config: &Config<'_>) -> usize {
 fn settings<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
-    asked: &Resource<'_>,
+    requested: &Resource<'_>,
 ) -> Result<Vec<Described>, Fault> {
-    let name = asked.resource_name;
-    match asked.resource_type {
+    let name = requested.resource_name;
+    match requested.resource_type {
         RESOURCE_TOPIC => {
             check_topic_name(name).map_err(|e| (ErrorCode::InvalidTopicException, e.message))?;
             match catalog.topic(name) {
                 Some(entry) => Ok(topic::describe(&entry.topic.configs, catalog.broker())),
-                None => Err((ErrorCode::UnknownTopicOrPartition, format!("no topic {name:.249}"))),
+                None => {
+                    Err((ErrorCode::UnknownTopicOrPartition, format!("topic {name:.249} does not exist")))
+                }
             }
         }
         RESOURCE_BROKER if name.is_empty() => Ok(of_all_brokers(core, catalog)),
         RESOURCE_BROKER => check_broker(name, &core.node).map(|_| catalog.broker().describe()),
-        // What this broker logs is decided at its start.
+        // Log levels are fixed at startup, so there are no loggers to list.
         RESOURCE_BROKER_LOGGER => check_broker(name, &core.node).map(|_| Vec::new()),
         RESOURCE_GROUP if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
         }
-        // Whether there is such a group or not, as Kafka.
+        // As in Kafka, the group does not have to exist.
         RESOURCE_GROUP => {
-            let nothing = BTreeMap::new();
-            let own = catalog.image().group_configs().get(name).unwrap_or(&nothing);
-            Ok(own_group::describe(own, catalog.broker()))
+            let empty = BTreeMap::new();
+            let overrides = catalog.image().group_configs().get(name).unwrap_or(&empty);
+            Ok(own_group::describe(overrides, catalog.broker()))
         }
         other => Err(unsupported(other)),
     }
 }
 
-/// What was set for all brokers while they ran, and nothing else.
+/// Describes only the cluster-wide broker defaults that were set dynamically.
 fn of_all_brokers<R: Runtime>(core: &Core<R>, catalog: &Catalog) -> Vec<Described> {
-    let nothing = BTreeMap::new();
-    let set = catalog.image().configs(ConfigResource::AllBrokers).unwrap_or(&nothing);
-    let Ok(settings) = core.node.settings.with_dynamic(set, &nothing) else { return Vec::new() };
+    let empty = BTreeMap::new();
+    let set = catalog.image().configs(ConfigResource::AllBrokers).unwrap_or(&empty);
+    let Ok(settings) = core.node.settings.with_dynamic(set, &empty) else { return Vec::new() };
     settings.describe().into_iter().filter(|d| set.contains_key(&*d.name)).collect()
 }
 

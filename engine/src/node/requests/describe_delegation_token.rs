@@ -1,4 +1,5 @@
-//! DescribeDelegationToken (41): the tokens that a client has a part in or may see, with their secrets (KIP-48, KIP-373).
+//! DescribeDelegationToken (41): lists the tokens that the client owns, requested, can renew or is authorized to
+//! describe, including their HMACs (KIP-48, KIP-373).
 
 use std::collections::BTreeSet;
 
@@ -21,22 +22,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             return Ok(());
         }
     };
-    let asked: Option<BTreeSet<String>> = request
+    let requested: Option<BTreeSet<String>> = request
         .owners
         .map(|all| all.iter().map(|o| format!("{}:{}", o.principal_type, o.principal_name)).collect());
     let (catalog, permit, now_ms) = (call.core.catalog(), call.permit(), call.core.now().wall.0);
-    let (mut tokens, mut pace) = (Vec::new(), Pace::begin(call.core));
+    let (mut tokens, mut pacer) = (Vec::new(), Pace::begin(call.core));
     for token in catalog.image().tokens().values() {
         let principals = || token.renewers.iter().chain([&token.owner, &token.requester]);
-        let is_asked =
-            asked.as_ref().is_none_or(|asked| principals().any(|principal| asked.contains(principal)));
-        let may = principals().any(|principal| **principal == *call.session.who.principal)
+        let is_requested = requested
+            .as_ref()
+            .is_none_or(|requested| principals().any(|principal| requested.contains(principal)));
+        let authorized = principals().any(|principal| **principal == *call.session.who.principal)
             || permit.sees(Operation::Describe, ResourceType::DelegationToken, &token.id)
             || permit.sees(Operation::DescribeTokens, ResourceType::User, &token.owner);
-        if is_asked && may {
+        if is_requested && authorized {
             tokens.extend(live_hmac(token, settings, now_ms).map(|hmac| told(token, hmac)));
         }
-        pace.step().await;
+        pacer.step().await;
     }
     call.answer(&Response { tokens, ..Response::default() });
     Ok(())

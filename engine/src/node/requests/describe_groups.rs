@@ -22,35 +22,35 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Refused::above(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
     let permit = call.permit();
     let mut groups = Vec::with_capacity(request.groups.len());
-    let mut told = Told::default();
+    let mut budget = Told::default();
     for name in &request.groups {
-        if !told.is_new(name) {
+        if !budget.is_new(name) {
             continue;
         }
-        let refused = |error_code| DescribedGroup {
+        let failed = |error_code| DescribedGroup {
             error_code,
             group_id: Cow::Borrowed(*name),
             ..DescribedGroup::default()
         };
         if let Err(code) = permit.group(Operation::Describe, name) {
-            groups.push(refused(code));
+            groups.push(failed(code));
             continue;
         }
-        if told.is_full() {
-            groups.push(refused(ErrorCode::CoordinatorNotAvailable));
+        if budget.is_full() {
+            groups.push(failed(ErrorCode::CoordinatorNotAvailable));
             continue;
         }
         let mut group = match describe(call.core, name).await {
             Ok(Some(described)) => {
-                told.bytes += described.bytes();
+                budget.bytes += described.bytes();
                 of(described)
             }
             Ok(None) => missing(name, version),
-            Err(unready) => refused(group::of_unready(unready)),
+            Err(unready) => failed(group::of_unready(unready)),
         };
         if !group.error_code.is_err() {
-            let may = permit.operations(operations::GROUP, ResourceType::Group, name);
-            group.authorized_operations = operations::told(request.include_authorized_operations, may);
+            let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
+            group.authorized_operations = operations::told(request.include_authorized_operations, authorized);
         }
         groups.push(group);
     }
@@ -59,12 +59,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 }
 
 async fn describe<R: Runtime>(core: &Rc<Core<R>>, name: &str) -> Result<Option<Described>, Unready> {
-    let Place { partition, core: at } = group::coordinator_of(core, name)?;
+    let Place { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
-    core.call(at, move |core| async move { core.group_described(partition, &name) }).await
+    core.call(owner, move |core| async move { core.group_described(partition, &name) }).await
 }
 
-/// A group that does not exist is dead; from version 6 on it is an error too (KIP-1043).
+/// Describes an unknown group as `Dead`. From version 6 it also gets GROUP_ID_NOT_FOUND (KIP-1043).
 fn missing(name: &str, version: i16) -> DescribedGroup<'_> {
     let missing = version >= 6;
     DescribedGroup {

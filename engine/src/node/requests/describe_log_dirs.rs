@@ -1,4 +1,4 @@
-//! DescribeLogDirs (35): the one data directory, what each partition takes there, and its volume.
+//! DescribeLogDirs (35): reports the broker's single data directory, its partition sizes and its volume's capacity.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
-/// Where a partition's line stands: topic and partition.
+/// The (topic, partition) position of a result in the response.
 type Line = (usize, usize);
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -34,27 +34,28 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 add(call.core, &catalog, &topic.name, all, &mut topics, &mut per_core);
             }
         }
-        Some(asked) => {
-            // Each once: clients add the sizes up.
+        Some(requested) => {
+            // Skip duplicates, because clients sum the sizes.
             let mut seen = BTreeSet::new();
-            for topic in asked {
-                let some = topic.partitions.iter().copied().filter(|&p| seen.insert((topic.topic, p)));
-                add(call.core, &catalog, topic.topic, some, &mut topics, &mut per_core);
+            for topic in requested {
+                let unique = topic.partitions.iter().copied().filter(|&p| seen.insert((topic.topic, p)));
+                add(call.core, &catalog, topic.topic, unique, &mut topics, &mut per_core);
             }
         }
     }
     let mut offline = false;
     for core in (0..call.core.node.cores).map(CoreId) {
-        let lines = per_core.remove(&core).unwrap_or_default();
-        let (sizes, failed) = call.core.call(core, move |core| async move { measure(&core, &lines) }).await;
+        let positions = per_core.remove(&core).unwrap_or_default();
+        let (sizes, failed) =
+            call.core.call(core, move |core| async move { measure(&core, &positions) }).await;
         for ((topic, partition), bytes, lag) in sizes {
-            let told = &mut topics[topic].partitions[partition];
-            (told.partition_size, told.offset_lag) = (bytes as i64, lag);
+            let entry = &mut topics[topic].partitions[partition];
+            (entry.partition_size, entry.offset_lag) = (bytes as i64, lag);
         }
         offline |= failed;
     }
     let directory = &call.core.node.data_dir;
-    // Unknown is -1.
+    // The protocol uses -1 for an unknown capacity.
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let space = call.core.shard.disk_space().await;
     let (total_bytes, usable_bytes) = space.map_or((-1, -1), |space| (bytes(space.total), bytes(space.free)));
@@ -70,7 +71,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// Adds the lines of a topic's partitions; those that do not exist or lie on other brokers have none.
+/// Adds a result for each of the given partitions that exists and has a replica on this broker.
 fn add<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
@@ -91,12 +92,12 @@ fn add<R: Runtime>(
     topics.push(DirTopic { name: Cow::Owned(name.to_owned()), partitions });
 }
 
-/// The sizes of partitions on this core, with how far each is behind its leader, and whether its journal failed. A partition that
-/// was deleted meanwhile takes nothing.
-fn measure<R: Runtime>(core: &Core<R>, lines: &[(PartitionKey, Line)]) -> (Vec<(Line, u64, i64)>, bool) {
-    let one = |&(key, line): &(PartitionKey, Line)| {
+/// Returns the size and offset lag of partitions on this core, and whether the core's journal has failed. A partition
+/// that was deleted in the meantime has size 0.
+fn measure<R: Runtime>(core: &Core<R>, positions: &[(PartitionKey, Line)]) -> (Vec<(Line, u64, i64)>, bool) {
+    let measure_partition = |&(key, position): &(PartitionKey, Line)| {
         let lag = core.shard.replica_ends(key).map_or(0, |ends| core.replicas.lag(key, ends.log_end));
-        (line, core.shard.log_bytes(key).unwrap_or(0), lag)
+        (position, core.shard.log_bytes(key).unwrap_or(0), lag)
     };
-    (lines.iter().map(one).collect(), core.shard.is_offline())
+    (positions.iter().map(measure_partition).collect(), core.shard.is_offline())
 }

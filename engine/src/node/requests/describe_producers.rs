@@ -1,4 +1,4 @@
-//! DescribeProducers (61): the idempotent producers that partitions remember.
+//! DescribeProducers (61): returns the idempotent and transactional producer state of partitions.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -20,17 +20,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Refused::above_items(request.topics.iter().map(|t| t.partition_indexes.len()))?;
     let core = call.core.clone();
     let (catalog, permit) = (core.catalog(), call.permit());
-    let mut left = PRODUCERS_PER_ANSWER_MAX;
+    let mut remaining = PRODUCERS_PER_ANSWER_MAX;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let refused = permit.topic(Operation::Read, topic.name).err();
+        let denied = permit.topic(Operation::Read, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for &index in &topic.partition_indexes {
-            partitions.push(match refused {
+            partitions.push(match denied {
                 Some(error_code) => {
                     PartitionResult { partition_index: index, error_code, ..PartitionResult::default() }
                 }
-                None => describe(&core, &catalog, topic.name, index, &mut left).await,
+                None => describe(&core, &catalog, topic.name, index, &mut remaining).await,
             });
         }
         topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
@@ -44,20 +44,21 @@ async fn describe<R: Runtime>(
     catalog: &Catalog,
     topic: &str,
     index: i32,
-    left: &mut usize,
+    remaining: &mut usize,
 ) -> PartitionResult<'static> {
     let mut result = PartitionResult { partition_index: index, ..PartitionResult::default() };
     match named::find_led(core, catalog, topic, index) {
         Err(code) => result.error_code = code,
-        Ok(_) if *left == 0 => {
+        Ok(_) if *remaining == 0 => {
             result.error_code = ErrorCode::InvalidRequest;
-            result.error_message = Some("too many producers for one answer: ask for fewer partitions".into());
+            result.error_message =
+                Some("too many producers for one response; request fewer partitions".into());
         }
         Ok((key, state)) => {
-            let look = move |core: Rc<Core<R>>| async move { core.shard.producers(key) };
-            match core.call(core.node.core_of(state), look).await {
+            let lookup = move |core: Rc<Core<R>>| async move { core.shard.producers(key) };
+            match core.call(core.node.core_of(state), lookup).await {
                 Ok(producers) => {
-                    *left = left.saturating_sub(producers.len());
+                    *remaining = remaining.saturating_sub(producers.len());
                     result.active_producers = producers.iter().map(state_of).collect();
                 }
                 Err(error) => result.error_code = errors::of_fetch(&error),

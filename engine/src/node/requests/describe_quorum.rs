@@ -1,5 +1,5 @@
-//! DescribeQuorum (55): the voters of the metadata and how far each is, as their leader knows. Any broker asks it: clients go on asking
-//! the one that they are connected to.
+//! DescribeQuorum (55): reports the members of the metadata quorum and their replication progress. Any broker serves
+//! it by querying the active controller, because clients keep retrying on the broker they are connected to.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::metadata::Operation;
 use crate::node::cluster::word::Described;
 use crate::node::core::Core;
 
-/// What Kafka calls the topic of the metadata, which has one partition.
+/// Kafka's name for the single-partition metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -25,19 +25,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         call.answer(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    let asked = |core: Rc<Core<R>>| core.describe_quorum();
-    let quorum = call.core.clone().call(CoreId(0), asked).await;
+    let query = |core: Rc<Core<R>>| core.describe_quorum();
+    let quorum = call.core.clone().call(CoreId(0), query).await;
     let (catalog, node) = (call.core.catalog(), &call.core.node);
     let now = call.core.runtime.now().wall.0;
-    // An offset behind an entry; entries are numbered from 1.
-    let behind = |index: u64| i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1);
+    // Converts a Raft log index, which starts at 1, to the offset after that entry.
+    let offset_after = |index: u64| i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1);
     let state = |id: NodeId, replica_directory_id: Uuid, end: u64| {
-        // When others last asked is not measured.
+        // Fetch times are not tracked for replicas other than the leader.
         let time = if quorum.as_ref().is_some_and(|(leader, _)| *leader == id) { now } else { -1 };
         ReplicaState {
             replica_id: id.0,
             replica_directory_id,
-            log_end_offset: behind(end),
+            log_end_offset: offset_after(end),
             last_fetch_timestamp: time,
             last_caught_up_timestamp: time,
         }
@@ -48,7 +48,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         partition_index,
         leader_id: leader.0,
         leader_epoch: i32::try_from(quorum.term).unwrap_or(i32::MAX),
-        high_watermark: behind(quorum.committed),
+        high_watermark: offset_after(quorum.committed),
         current_voters: quorum.voters.iter().map(|(key, end)| state(key.node, key.directory, *end)).collect(),
         observers: quorum.observers.iter().map(|(id, end)| state(*id, directory(*id), *end)).collect(),
         ..PartitionResult::default()
@@ -69,26 +69,26 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             .map(|p| match (p.partition_index, &quorum) {
                 (0, _) if topic.topic_name != METADATA_TOPIC => failed(0, ErrorCode::UnknownTopicOrPartition),
                 (0, Some(quorum)) => described(0, quorum),
-                // Clients ask another one then.
+                // This error makes clients try another broker.
                 (0, None) => failed(0, ErrorCode::NotLeaderOrFollower),
                 (index, _) => failed(index, ErrorCode::UnknownTopicOrPartition),
             })
             .collect(),
     });
-    let at = &node.advertised[call.session.listener];
+    let endpoint = &node.advertised[call.session.listener];
     let listener = Listener {
-        name: Cow::Borrowed(at.name.as_str()),
-        host: Cow::Borrowed(at.host.as_str()),
-        port: at.port,
+        name: Cow::Borrowed(endpoint.name.as_str()),
+        host: Cow::Borrowed(endpoint.host.as_str()),
+        port: endpoint.port,
     };
     let mut nodes = vec![Node { node_id: node.id.0, listeners: vec![listener] }];
     let reachable = call.view().nodes(call.core.catalog().image());
     let voters = || quorum.iter().flat_map(|(_, quorum)| &quorum.voters);
     let is_voter = |id: i32| id != node.id.0 && voters().any(|(voter, _)| voter.node.0 == id);
-    nodes.extend(reachable.into_iter().filter(|at| is_voter(at.id)).map(|other| Node {
+    nodes.extend(reachable.into_iter().filter(|endpoint| is_voter(endpoint.id)).map(|other| Node {
         node_id: other.id,
         listeners: vec![Listener {
-            name: at.name.as_str().into(),
+            name: endpoint.name.as_str().into(),
             host: other.host.into(),
             port: other.port,
         }],

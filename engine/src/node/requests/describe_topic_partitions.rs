@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (75): partitions of many topics, page by page.
+//! DescribeTopicPartitions (75): returns partition metadata with pagination.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::view::View;
 
-/// Partitions of one page at most, as Kafka's default.
+/// The maximum number of partitions per page, matching Kafka's default.
 const PAGE_MAX: usize = 2000;
 
 pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -23,25 +23,26 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut names: Vec<&str> = if request.topics.is_empty() {
-        let sees = |name: &&str| permit.sees(Operation::Describe, ResourceType::Topic, name);
-        catalog.topics().map(|e| e.topic.name.as_str()).filter(sees).collect()
+        let is_visible = |name: &&str| permit.sees(Operation::Describe, ResourceType::Topic, name);
+        catalog.topics().map(|e| e.topic.name.as_str()).filter(is_visible).collect()
     } else {
         request.topics.iter().map(|t| t.name).collect()
     };
     names.sort_unstable();
     names.dedup();
-    // A page that begins nowhere would be empty, and read as the end.
-    let goes_on = |cursor: &Cursor<'_>| {
-        let is_asked = request.topics.is_empty() || names.binary_search(&cursor.topic_name.as_ref()).is_ok();
-        is_asked && cursor.partition_index >= 0
+    // Reject an invalid cursor: it would produce an empty page, which clients interpret as the end.
+    let is_valid_cursor = |cursor: &Cursor<'_>| {
+        let is_requested =
+            request.topics.is_empty() || names.binary_search(&cursor.topic_name.as_ref()).is_ok();
+        is_requested && cursor.partition_index >= 0
     };
-    if !request.cursor.as_ref().is_none_or(goes_on) {
-        let refused = |name: &str| Topic {
+    if !request.cursor.as_ref().is_none_or(is_valid_cursor) {
+        let invalid = |name: &str| Topic {
             error_code: ErrorCode::InvalidRequest,
             name: Some(Cow::Owned(name.to_owned())),
             ..Topic::default()
         };
-        let topics = request.topics.iter().map(|t| refused(t.name)).collect();
+        let topics = request.topics.iter().map(|t| invalid(t.name)).collect();
         call.answer(&Response { topics, ..Response::default() });
         return Ok(());
     }
@@ -49,13 +50,13 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         Some(cursor) => (cursor.topic_name.as_ref(), usize::try_from(cursor.partition_index).unwrap_or(0)),
         None => ("", 0),
     };
-    let mut left = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PAGE_MAX);
+    let mut remaining = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PAGE_MAX);
     let mut response = Response::default();
     for name in names.into_iter().filter(|n| *n >= first) {
         if name != first {
             from = 0;
         }
-        if left == 0 {
+        if remaining == 0 {
             response.next_cursor = Some(cursor(name, from));
             break;
         }
@@ -69,10 +70,10 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             response.topics.push(unknown(name, operations));
             continue;
         };
-        let partitions = page(&catalog, entry, call.view(), from, left);
+        let partitions = page(&catalog, entry, call.view(), from, remaining);
         let next = from + partitions.len();
-        left -= partitions.len();
-        let ends_here = next >= entry.topic.partitions.len();
+        remaining -= partitions.len();
+        let is_complete = next >= entry.topic.partitions.len();
         response.topics.push(Topic {
             name: Some(Cow::Owned(name.to_owned())),
             topic_id: entry.topic.id.0,
@@ -81,7 +82,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             topic_authorized_operations: operations,
             ..Topic::default()
         });
-        if !ends_here {
+        if !is_complete {
             response.next_cursor = Some(cursor(name, next));
             break;
         }
@@ -115,9 +116,9 @@ fn page(
     entry: &Rc<TopicEntry>,
     view: View<'_>,
     from: usize,
-    most: usize,
+    limit: usize,
 ) -> Vec<Partition> {
-    let page = entry.topic.keyed().skip(from).take(most);
+    let page = entry.topic.keyed().skip(from).take(limit);
     page.map(|(key, state)| Partition {
         error_code: if state.leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
         partition_index: key.index,

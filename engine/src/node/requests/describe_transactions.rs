@@ -1,4 +1,4 @@
-//! DescribeTransactions (65): what their coordinators know of transactional ids.
+//! DescribeTransactions (65): returns the coordinator's state for the given transactional IDs.
 
 use std::borrow::Cow;
 
@@ -16,9 +16,9 @@ use crate::txn::Transaction;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.transactional_ids.len())?;
-    let (mut transaction_states, mut pace, permit) = (Vec::new(), Pace::begin(call.core), call.permit());
+    let (mut transaction_states, mut pacer, permit) = (Vec::new(), Pace::begin(call.core), call.permit());
     for &id in &request.transactional_ids {
-        pace.step().await;
+        pacer.step().await;
         let described = match permit.transactional_id(Operation::Describe, id) {
             Ok(()) => describe(&call, id).await,
             Err(code) => Err(code),
@@ -27,9 +27,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         transaction_states.push(match described {
             Ok(transaction) => {
                 let mut state = TransactionState { transactional_id, ..state(&transaction) };
-                let sees =
+                let is_visible =
                     |topic: &Topic<'_>| permit.sees(Operation::Describe, ResourceType::Topic, &topic.topic);
-                state.topics.retain(sees);
+                state.topics.retain(is_visible);
                 state
             }
             Err(error_code) => TransactionState { error_code, transactional_id, ..Default::default() },
@@ -47,8 +47,8 @@ async fn describe<R: Runtime>(call: &Call<'_, R>, id: &str) -> Result<Transactio
         return Err(ErrorCode::TransactionalIdNotFound);
     }
     let name = id.to_owned();
-    let look = call.core.look_at_transaction(id, move |coordinator| coordinator.describe(&name).cloned());
-    look.await.map_err(group::of_unready)?.1.ok_or(ErrorCode::TransactionalIdNotFound)
+    let lookup = call.core.look_at_transaction(id, move |coordinator| coordinator.describe(&name).cloned());
+    lookup.await.map_err(group::of_unready)?.1.ok_or(ErrorCode::TransactionalIdNotFound)
 }
 
 fn state(transaction: &Transaction) -> TransactionState<'static> {

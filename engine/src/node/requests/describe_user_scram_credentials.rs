@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (50): who logs in with a password, and by which mechanisms (KIP-554).
+//! DescribeUserScramCredentials (50): lists the SCRAM users and their mechanisms (KIP-554).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,41 +22,41 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         return Ok(());
     }
     let catalog = call.core.catalog();
-    let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
+    let mut by_user: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
     for (key, credential) in catalog.image().credentials() {
         let mechanism = match key.hash {
             Hash::Sha256 => 1,
             Hash::Sha512 => 2,
         };
         let iterations = credential.iterations as i32;
-        known.entry(&key.user).or_default().push(CredentialInfo { mechanism, iterations });
+        by_user.entry(&key.user).or_default().push(CredentialInfo { mechanism, iterations });
     }
-    let asked: Vec<&str> = match request.users.as_deref() {
-        None | Some([]) => known.keys().copied().collect(),
+    let requested: Vec<&str> = match request.users.as_deref() {
+        None | Some([]) => by_user.keys().copied().collect(),
         Some(users) => users.iter().map(|user| user.name).collect(),
     };
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
-    twice.extend(asked.iter().copied().filter(|user| !seen.insert(*user)));
+    let (mut seen, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+    duplicates.extend(requested.iter().copied().filter(|user| !seen.insert(*user)));
     let results = seen.into_iter().map(|user| {
-        let refused = |error_code, message: String| UserResult {
+        let failed = |error_code, message: String| UserResult {
             user: Cow::Borrowed(user),
             error_code,
             error_message: Some(Cow::Owned(message)),
             credential_infos: Vec::new(),
         };
-        match known.remove(user) {
-            _ if twice.contains(user) => {
+        match by_user.remove(user) {
+            _ if duplicates.contains(user) => {
                 let message = format!(
                     "Cannot describe SCRAM credentials for the same user twice in a single request: {user}"
                 );
-                refused(ErrorCode::DuplicateResource, message)
+                failed(ErrorCode::DuplicateResource, message)
             }
             Some(credential_infos) => {
                 UserResult { user: Cow::Borrowed(user), credential_infos, ..UserResult::default() }
             }
             None => {
                 let message = format!("Attempt to describe a user credential that does not exist: {user}");
-                refused(ErrorCode::ResourceNotFound, message)
+                failed(ErrorCode::ResourceNotFound, message)
             }
         }
     });

@@ -1,5 +1,8 @@
-//! ElectLeaders (43): preferred leaders lead again at once, where they are in sync. All others are elected when brokers go and
-//! come, and nobody has to ask. But for one kind: where none is left that is in sync, another replica leads, and what it lacks is lost.
+//! ElectLeaders (43): triggers preferred or unclean leader elections.
+//!
+//! A preferred election moves leadership to the preferred replica if it is in the ISR. An unclean election chooses an
+//! out-of-sync replica when no in-sync replica is available, and loses the records that this replica lacks. Elections
+//! after a broker fails or returns are automatic and do not need this API.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -26,11 +29,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
-        // Version 0 has no code for the whole.
-        let refused = |&partition_id| PartitionResult { partition_id, error_code: code, error_message: None };
-        let results = request.topic_partitions.iter().flatten().map(|asked| TopicResult {
-            topic: Cow::Borrowed(asked.topic),
-            partition_result: asked.partitions.iter().map(refused).collect(),
+        // Version 0 has no top-level error code, so each partition carries the error too.
+        let denied = |&partition_id| PartitionResult { partition_id, error_code: code, error_message: None };
+        let results = request.topic_partitions.iter().flatten().map(|requested| TopicResult {
+            topic: Cow::Borrowed(requested.topic),
+            partition_result: requested.partitions.iter().map(denied).collect(),
         });
         call.answer(&Response {
             error_code: code,
@@ -54,18 +57,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             catalog.image().topics().map(|topic| (topic.name.as_str().into(), all(topic))).collect()
         }
     };
-    let each = |(topic, indexes): &(Arc<str>, Vec<i32>)| {
+    let expand = |(topic, indexes): &(Arc<str>, Vec<i32>)| {
         indexes.iter().map(|index| (topic.clone(), *index)).collect::<Vec<_>>()
     };
-    let asked: Vec<(Arc<str>, i32)> = topics.iter().flat_map(each).collect();
-    let count = asked.len();
+    let requested: Vec<(Arc<str>, i32)> = topics.iter().flat_map(expand).collect();
+    let count = requested.len();
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let decided = match request.election_type {
         UNCLEAN => {
-            let elect = move |core: Rc<Core<R>>, deadline| core.elect_whoever_is_left(asked, deadline);
+            let elect = move |core: Rc<Core<R>>, deadline| core.elect_whoever_is_left(requested, deadline);
             call.core.call(CoreId(0), move |core| run_within(core, timeout, elect)).await
         }
-        _ => elect(&call, asked, timeout).await,
+        _ => elect(&call, requested, timeout).await,
     };
     let outcomes: Vec<Result<(), Fault>> = match decided {
         Ok(replies) => {
@@ -73,18 +76,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         Err(error) => vec![Err(errors::of_control(&error)); count],
     };
-    let elected = topics.iter().flat_map(each).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    let elected = topics.iter().flat_map(expand).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
     call.did("elected leaders", elected.map(|((topic, index), _)| format!("{topic}-{index}")));
     let mut outcomes = outcomes.into_iter();
     let results = topics.iter().map(|(topic, indexes)| {
-        let told = indexes.iter().zip(&mut outcomes).map(|(index, outcome)| {
+        let partitions = indexes.iter().zip(&mut outcomes).map(|(index, outcome)| {
             let (error_code, error_message) = told(outcome);
             PartitionResult { partition_id: *index, error_code, error_message }
         });
-        // Asked for all, partitions that need no election are not named. Their topics are.
-        let is_told =
+        // A request for all partitions omits those that need no election, but still lists their topics.
+        let is_included =
             |result: &PartitionResult<'_>| !is_for_all || result.error_code != ErrorCode::ElectionNotNeeded;
-        TopicResult { topic: Cow::Borrowed(topic), partition_result: told.filter(is_told).collect() }
+        TopicResult {
+            topic: Cow::Borrowed(topic),
+            partition_result: partitions.filter(is_included).collect(),
+        }
     });
     response.replica_election_results = results.collect();
     call.answer(&response);
@@ -93,13 +99,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 
 async fn elect<R: Runtime>(
     call: &Call<'_, R>,
-    asked: Vec<(Arc<str>, i32)>,
+    requested: Vec<(Arc<str>, i32)>,
     timeout: ChangeTimeout,
 ) -> Result<Vec<Result<(), controller::Refused>>, ControlError> {
     let cores = call.core.node.cores;
     let change = call.core.change_within(timeout, move |catalog| {
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
-        let decision = elect_preferred(context, &asked);
+        let decision = elect_preferred(context, &requested);
         (decision.records, decision.replies)
     });
     change.await

@@ -1,4 +1,5 @@
-//! EndTxn (26): answered when the decision is safe. The partitions hear of it right behind that.
+//! EndTxn (26): commits or aborts a transaction. The response is sent once the decision is committed to the
+//! transaction log. The markers are written to the partitions immediately afterwards.
 
 use wire::end_txn::{Request, Response};
 
@@ -8,10 +9,10 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::txn::{Ask, Producer, What};
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports PRODUCER_FENCED.
 const VERSION_WITH_FENCED: i16 = 2;
 
-/// The first whose clients get another epoch with each end.
+/// The first version in which the producer epoch is bumped at the end of each transaction.
 const VERSION_THAT_BUMPS: i16 = 5;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -21,14 +22,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         call.answer(&Response { error_code, ..Response::default() });
         return Ok(());
     }
-    let what = What::End {
+    let operation = What::End {
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
         committed: request.committed,
         bumps: version >= VERSION_THAT_BUMPS,
         fresh: None,
     };
-    let ask = Ask { transactional_id: request.transactional_id.to_owned(), what };
-    let response = match call.core.transact(ask).await {
+    let command = Ask { transactional_id: request.transactional_id.to_owned(), what: operation };
+    let response = match call.core.transact(command).await {
         Ok(Producer { id: producer_id, epoch: producer_epoch }) => {
             Response { producer_id, producer_epoch, ..Response::default() }
         }

@@ -1,4 +1,4 @@
-//! The engine's refusals as Kafka's error codes.
+//! Maps engine errors to Kafka error codes.
 
 use std::borrow::Cow;
 
@@ -11,10 +11,10 @@ use crate::node::control::ControlError;
 use crate::record::{BatchError, Blame};
 use crate::shard::{AppendError, DeleteRecordsError, FetchError};
 
-/// A refusal: Kafka's code, and a sentence for the client's user.
+/// A Kafka error code with a human-readable message.
 pub(crate) type Fault = (ErrorCode, String);
 
-/// What a producer is told about a batch that was not accepted.
+/// Returns the error code for a batch that failed validation.
 pub(crate) fn of_batch(error: &BatchError) -> ErrorCode {
     match error.blame() {
         Blame::Corrupt => ErrorCode::CorruptMessage,
@@ -27,10 +27,10 @@ pub(crate) fn of_batch(error: &BatchError) -> ErrorCode {
     }
 }
 
-/// What a producer is told about an append that was not made.
+/// Returns the error code for a failed append.
 pub(crate) fn of_append(error: &AppendError) -> ErrorCode {
     match error {
-        // It went away while the request was on its way.
+        // The partition was removed while the request was in flight.
         AppendError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         AppendError::Moved => ErrorCode::NotLeaderOrFollower,
         AppendError::Offline | AppendError::NoSpace | AppendError::NoRoom => ErrorCode::KafkaStorageError,
@@ -53,7 +53,7 @@ fn of_producer(error: &ProducerError) -> ErrorCode {
     }
 }
 
-/// What a consumer is told.
+/// Returns the error code for a failed read.
 pub(crate) fn of_fetch(error: &FetchError) -> ErrorCode {
     match error {
         FetchError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
@@ -66,7 +66,7 @@ pub(crate) fn of_fetch(error: &FetchError) -> ErrorCode {
     }
 }
 
-/// What a client is told about records that were not deleted.
+/// Returns the error code for a failed record deletion.
 pub(crate) fn of_delete_records(error: &DeleteRecordsError) -> ErrorCode {
     match error {
         DeleteRecordsError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
@@ -76,7 +76,7 @@ pub(crate) fn of_delete_records(error: &DeleteRecordsError) -> ErrorCode {
     }
 }
 
-/// What a client is told whose request does not fit its fetch session.
+/// Returns the error code for a request that does not match its fetch session.
 pub(crate) fn of_session(error: &SessionError) -> ErrorCode {
     match error {
         SessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
@@ -85,9 +85,9 @@ pub(crate) fn of_session(error: &SessionError) -> ErrorCode {
     }
 }
 
-/// What a client is told about a change that the controller refused.
-pub(crate) fn of_refusal(refused: &Refused) -> ErrorCode {
-    match refused.why {
+/// Returns the error code for a change that the controller rejected.
+pub(crate) fn of_refusal(rejection: &Refused) -> ErrorCode {
+    match rejection.why {
         Why::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
         Why::UnknownTopicId => ErrorCode::UnknownTopicId,
         Why::InvalidTopic => ErrorCode::InvalidTopicException,
@@ -107,10 +107,11 @@ pub(crate) fn of_refusal(refused: &Refused) -> ErrorCode {
     }
 }
 
-/// What a client is told when the metadata log did not take a change.
+/// Returns the error code and message for a metadata change that failed to commit. Also logs the failure, unless the
+/// data directory was lost, which is logged once elsewhere.
 pub(crate) fn of_control(error: &ControlError) -> (ErrorCode, String) {
     if !matches!(error, ControlError::Lost(_)) {
-        tracing::error!(%error, "a change of the cluster was not made");
+        tracing::error!(%error, "failed to commit a cluster metadata change");
     }
     let code = match error {
         ControlError::TimedOut | ControlError::NoLeader | ControlError::Overtaken | ControlError::InDoubt => {
@@ -121,7 +122,7 @@ pub(crate) fn of_control(error: &ControlError) -> (ErrorCode, String) {
     (code, error.to_string())
 }
 
-/// What whoever may not do something to the whole cluster is told, in Kafka's words.
+/// Pairs an authorization error code with Kafka's message for it.
 pub(crate) fn of_permit(code: ErrorCode) -> Fault {
     let message = match code {
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
@@ -133,7 +134,7 @@ pub(crate) fn of_permit(code: ErrorCode) -> Fault {
     (code, message.to_owned())
 }
 
-/// An outcome as answers have it.
+/// Converts a result to the `error_code` and `error_message` fields of a response.
 pub(crate) fn told(outcome: Result<(), Fault>) -> (ErrorCode, Option<Cow<'static, str>>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),

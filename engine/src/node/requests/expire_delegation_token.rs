@@ -1,4 +1,4 @@
-//! ExpireDelegationToken (40): a token ends at another time, or at once (KIP-48).
+//! ExpireDelegationToken (40): changes a token's expiry time or expires it immediately (KIP-48).
 
 use wire::expire_delegation_token::{Request, Response};
 
@@ -9,11 +9,11 @@ use crate::security::TokenChange;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
-    let end =
+    let expiry =
         delegation::change(&call, request.hmac, TokenChange::Expire(request.expiry_time_period_ms)).await;
     call.answer(&Response {
-        error_code: end.err().unwrap_or_default(),
-        expiry_timestamp_ms: end.unwrap_or(-1),
+        error_code: expiry.err().unwrap_or_default(),
+        expiry_timestamp_ms: expiry.unwrap_or(-1),
         ..Response::default()
     });
     Ok(())

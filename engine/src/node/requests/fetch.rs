@@ -1,9 +1,12 @@
-//! Fetch (1): whole batches, the first one whatever its size, from the partition whose turn it is and on in
-//! request order; a long poll that looks again when a high watermark advances.
+//! Fetch (1): returns whole batches, long-polling until enough data is below the high watermark.
 //!
-//! An answer holds what the client asked for, as far as memory goes: a client far away pays a round trip for each. Room for
-//! all of it is taken at once and in turn, before the first read, so that nobody waits for what he holds himself. Then
-//! all partitions that fit are read together, wherever they are.
+//! The partition that is read first rotates between fetches and returns at least one batch, whatever its size. The
+//! other partitions follow in request order.
+//!
+//! A response is as large as the client's limits and the memory budget allow, because each one costs a distant client
+//! a round trip. Memory for the whole response is reserved in one step, in FIFO order, before the first read, so a
+//! fetch never waits for memory that it holds itself. All partitions that fit are then read concurrently across
+//! cores.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,20 +31,20 @@ use crate::node::reads::want::Gave;
 use crate::security::Quota;
 use crate::shard::{FetchError, Isolation};
 
-/// The longest a fetch waits, whatever it asks for.
+/// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// How often the partitions are looked at that are too many to be watched.
+/// The polling interval of a fetch that has too many partitions to watch them all.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// An answer above this size, in bytes, is no longer put together in one call.
+/// The largest response that is assembled synchronously, without yielding, in bytes.
 const AT_ONCE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Partitions that were left out are read too while so much of the answer's room is left (one over this number):
-/// what a partition holds is known roughly before it is read.
+/// Another round of partitions is read while at least `1 / EXTRA_ROUND_DIVISOR` of the reservation is unused. Space
+/// can be left over because partition sizes are only estimates until they are read.
 const WORTH_A_READ: usize = 4;
 
-/// A fetch that could not be answered at once.
+/// A decoded fetch that the fast path could not complete.
 pub(crate) struct Begun<'a, R: Runtime> {
     at: Instant,
     request: Request<'a>,
@@ -49,33 +52,33 @@ pub(crate) struct Begun<'a, R: Runtime> {
     scratch: FetchScratch<R>,
 }
 
-/// What became of a fetch at once.
-#[expect(clippy::large_enum_variant, reason = "it is taken apart where it is returned to")]
+/// The result of the synchronous fast path, [`serve_now`].
+#[expect(clippy::large_enum_variant, reason = "the caller destructures the value immediately")]
 pub(crate) enum Now<'a, R: Runtime> {
-    /// It is answered.
+    /// The response has been queued.
     Answered,
-    /// It is for [`serve`].
+    /// The fetch must be completed by [`serve`].
     Begun(Begun<'a, R>),
-    /// Nothing: its reader belongs to that core.
+    /// The fetch was not processed, because the connection should migrate to the given core.
     BelongsTo(CoreId),
 }
 
-/// Answers, if all that is asked for is on this core and in memory: then nothing is allocated for it.
+/// Decodes a fetch and responds without allocating if all of the requested data is in this core's memory.
 pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a, R>, Refused> {
     let core = call.core;
-    let at = core.monotonic();
+    let started = core.monotonic();
     let mut request: Request<'a> = call.decode()?;
     let arrived = call.out.arrived();
     let count = || {
         core.counters.fetch_requests.add(1);
-        core.clocks.took(Stage::FetchParse, arrived, at);
+        core.clocks.took(Stage::FetchParse, arrived, started);
     };
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         return Err(Refused::Replica);
     }
     let mut scratch = std::mem::take(&mut call.session.fetch);
     if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
-        // A second's worth at most, so that rests stay far below the time-outs of clients.
+        // Return at most one second of quota, so that throttle times stay well below client timeouts.
         request.max_bytes = request.max_bytes.min(rate as i32);
         if call.session.throttle.withholds_records(core) {
             count();
@@ -85,8 +88,9 @@ pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a
     }
     let permit = call.permit();
     let reader = Reader::of(core, call.session.listener, call.version(), &request, &permit);
-    let footing = match fetch_session::begin(core, at, call.version(), reader, &request, &mut scratch.wants) {
-        Ok(footing) => footing,
+    let mode = match fetch_session::begin(core, started, call.version(), reader, &request, &mut scratch.wants)
+    {
+        Ok(mode) => mode,
         Err(error) => {
             count();
             fetch_answer::refuse(call, scratch, &error);
@@ -94,212 +98,221 @@ pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a
         }
     };
     let isolation = Isolation::of(request.isolation_level);
-    scratch.wants.iter_mut().for_each(|want| want.isolation = isolation);
-    if let Some(home) = call.session.home.of_fetch(at, footing, scratch.wants.iter().map(|want| want.core)) {
-        return Ok(Now::BelongsTo(home));
+    scratch.wants.iter_mut().for_each(|target| target.isolation = isolation);
+    if let Some(owner) =
+        call.session.home.of_fetch(started, mode, scratch.wants.iter().map(|target| target.core))
+    {
+        return Ok(Now::BelongsTo(owner));
     }
     count();
-    match read_now(core, &request, footing, &mut scratch) {
+    match read_now(core, &request, mode, &mut scratch) {
         Some(log) => {
-            let held = Held { log, copies: None };
-            fetch_answer::give(call, &request, footing, scratch, held, (Stage::FetchReadHot, at));
+            let leases = Held { log, copies: None };
+            fetch_answer::give(call, &request, mode, scratch, leases, (Stage::FetchReadHot, started));
             Ok(Now::Answered)
         }
-        None => Ok(Now::Begun(Begun { at, request, footing, scratch })),
+        None => Ok(Now::Begun(Begun { at: started, request, footing: mode, scratch })),
     }
 }
 
-/// Answers as soon as there is enough, or the time is up.
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>, begun: Begun<'_, R>) -> Result<(), Refused> {
-    let Begun { at, request, footing, mut scratch } = begun;
+/// Completes a fetch once `min_bytes` are available or `max_wait_ms` has elapsed.
+pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>, pending: Begun<'_, R>) -> Result<(), Refused> {
+    let Begun { at: started, request, footing: mode, mut scratch } = pending;
     let core = call.core.clone();
     let waited = gather(&core, &request, &mut scratch.wants).await;
     let ready = core.monotonic();
     if waited {
-        core.clocks.took(Stage::FetchWait, at, ready);
+        core.clocks.took(Stage::FetchWait, started, ready);
     }
-    let (held, cold) = read(&core, &request, footing, &mut scratch).await;
+    let (leases, cold) = read(&core, &request, mode, &mut scratch).await;
     let stage = if cold { Stage::FetchReadCold } else { Stage::FetchReadHot };
-    fetch_answer::give(&mut call, &request, footing, scratch, held, (stage, ready));
+    fetch_answer::give(&mut call, &request, mode, scratch, leases, (stage, ready));
     Ok(())
 }
 
-/// The most that one answer holds, within what client and broker allow.
+/// Returns the response size limit: the smaller of the client's and the broker's.
 fn bytes_max<R: Runtime>(core: &Core<R>, request: &Request<'_>) -> usize {
     let broker = core.catalog().broker().fetch_bytes_max as usize;
     usize::try_from(request.max_bytes).unwrap_or(0).min(broker)
 }
 
-/// The least that is waited for: no more than an answer can hold.
+/// Returns the request's `min_bytes`, capped at the size that a response can reach.
 fn bytes_enough<R: Runtime>(core: &Core<R>, request: &Request<'_>) -> u64 {
-    let least = usize::try_from(request.min_bytes).unwrap_or(0);
-    least.min(bytes_max(core, request)).min(core.copies.most()) as u64
+    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
+    min_bytes.min(bytes_max(core, request)).min(core.copies.most()) as u64
 }
 
-fn bytes_available(wants: &[Want]) -> u64 {
-    wants.iter().map(|w| w.available.min(w.bytes_max as u64)).sum()
+fn bytes_available(targets: &[Want]) -> u64 {
+    targets.iter().map(|t| t.available.min(t.bytes_max as u64)).sum()
 }
 
-/// Reads everything from this core's memory, or nothing: `None` where something must be waited for.
+/// Reads all partitions from this core's memory. Returns `None`, having read nothing, if the fetch needs the
+/// asynchronous path.
 fn read_now<R: Runtime>(
     core: &Rc<Core<R>>,
     request: &Request<'_>,
-    footing: Footing,
+    mode: Footing,
     scratch: &mut FetchScratch<R>,
 ) -> Option<LeaseGuard> {
-    let wants = &mut scratch.wants;
-    if wants.iter().any(|w| w.core != core.id || w.error.is_some()) {
+    let targets = &mut scratch.wants;
+    if targets.iter().any(|t| t.core != core.id || t.error.is_some()) {
         return None;
     }
-    fetch_plan::peek_here(core, wants);
-    let cold = |w: &Want| w.error.is_some() || (w.available > 0 && !w.is_hot);
-    let available = bytes_available(wants);
-    if available < bytes_enough(core, request).max(1) || wants.iter().any(cold) {
+    fetch_plan::peek_here(core, targets);
+    let cold = |t: &Want| t.error.is_some() || (t.available > 0 && !t.is_hot);
+    let available = bytes_available(targets);
+    if available < bytes_enough(core, request).max(1) || targets.iter().any(cold) {
         return None;
     }
-    let most = bytes_max(core, request);
-    let budget = most.min(usize::try_from(available).unwrap_or(usize::MAX));
+    let response_limit = bytes_max(core, request);
+    let budget = response_limit.min(usize::try_from(available).unwrap_or(usize::MAX));
     if budget > AT_ONCE_BYTES_MAX.min(core.leases.allowance()) {
         return None;
     }
     let mut lease = core.leases.charge(budget);
-    // What the first gives above its own limit is not taken from the others.
-    let mut left = most;
+    // Start from the response limit instead of the estimate, so that an oversized first batch does not use up the
+    // shares of the other partitions.
+    let mut remaining = response_limit;
     let mut first = true;
-    let lead = scratch.lead(footing).unwrap_or(0);
-    let FetchScratch { wants, pieces, .. } = scratch;
-    for want in fetch_plan::round(wants, lead).filter(|w| w.is_readable()) {
-        let read = match core.read_hot(want.read_want(left), first, pieces) {
+    let first_index = scratch.lead(mode).unwrap_or(0);
+    let FetchScratch { wants: targets, pieces, .. } = scratch;
+    for target in fetch_plan::round(targets, first_index).filter(|t| t.is_readable()) {
+        let read = match core.read_hot(target.read_want(remaining), first, pieces) {
             Ok(Some(read)) => Ok(read),
-            Ok(None) => unreachable!("it was in memory a moment ago"),
+            Ok(None) => unreachable!("records were in memory when peeked"),
             Err(error) => Err(error),
         };
-        left = left.saturating_sub(want.take(read));
+        remaining = remaining.saturating_sub(target.take(read));
         first = false;
-        if left == 0 {
+        if remaining == 0 {
             break;
         }
     }
-    lease.resize(wants.iter().map(|w| w.bytes).sum());
+    lease.resize(targets.iter().map(|t| t.bytes).sum());
     Some(lease)
 }
 
-/// Waits until there is enough to answer, or the time is up; whether there was anything to wait for.
-async fn gather<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, wants: &mut [Want]) -> bool {
+/// Waits until enough data is available or `max_wait_ms` has elapsed. Returns whether the fetch had to wait.
+async fn gather<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, targets: &mut [Want]) -> bool {
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let deadline = core.runtime.now().mono.after(wait);
     let enough = bytes_enough(core, request);
-    fetch_plan::peek(core, wants).await;
-    let ready = |wants: &[Want]| {
-        let nothing_to_wait_for = wants.iter().all(|w| w.unknown);
-        nothing_to_wait_for || wants.iter().any(Want::is_urgent) || bytes_available(wants) >= enough
+    fetch_plan::peek(core, targets).await;
+    let ready = |targets: &[Want]| {
+        let nothing_to_wait_for = targets.iter().all(|t| t.unknown);
+        nothing_to_wait_for || targets.iter().any(Want::is_urgent) || bytes_available(targets) >= enough
     };
-    if wait.is_zero() || ready(wants) {
+    if wait.is_zero() || ready(targets) {
         return false;
     }
     core.counters.fetch_parked.add(1);
-    let delayed = fetch_plan::delay(core, wants);
+    let delayed = fetch_plan::delay(core, targets);
     loop {
         let changed = delayed.signal().wait();
-        // What happened between the last look and that was told to nobody.
-        fetch_plan::peek(core, wants).await;
+        // Peek again, because changes made before the wait was registered do not signal it.
+        fetch_plan::peek(core, targets).await;
         let now = core.runtime.now().mono;
-        if ready(wants) || core.is_stopping() || now >= deadline {
+        if ready(targets) || core.is_stopping() || now >= deadline {
             return true;
         }
-        let all_watched = wants.len() <= WATCHED_MAX;
+        let all_watched = targets.len() <= WATCHED_MAX;
         let limit = if all_watched { deadline.since(now) } else { deadline.since(now).min(LOOK_EVERY) };
         core.within(limit, changed).await;
     }
 }
 
-/// Reads what there is; whether any of it was on this core's disk.
+/// Reads the available records. Returns the response's leases and whether any read went to this core's disk.
 async fn read<R: Runtime>(
     core: &Rc<Core<R>>,
     request: &Request<'_>,
-    footing: Footing,
+    mode: Footing,
     scratch: &mut FetchScratch<R>,
 ) -> (Held, bool) {
-    let lead = scratch.lead(footing);
-    let FetchScratch { wants, pieces, .. } = scratch;
+    let first_index = scratch.lead(mode);
+    let FetchScratch { wants: targets, pieces, .. } = scratch;
     let mut log = core.leases.charge(0);
-    let Some(lead) = lead else { return (Held { log, copies: None }, false) };
-    let asked = bytes_max(core, request).min(usize::try_from(bytes_available(wants)).unwrap_or(usize::MAX));
-    let mut room = match core.copies.try_take(asked) {
-        Some(room) => room,
+    let Some(first_index) = first_index else { return (Held { log, copies: None }, false) };
+    let requested =
+        bytes_max(core, request).min(usize::try_from(bytes_available(targets)).unwrap_or(usize::MAX));
+    let mut reservation = match core.copies.try_take(requested) {
+        Some(reservation) => reservation,
         None => {
             core.counters.fetch_lease_waits.add(1);
-            core.copies.take_in_turn(asked).await
+            core.copies.take_in_turn(requested).await
         }
     };
-    let is_cold = |want: &Want| want.core == core.id && !core.shard.is_hot(want.key, want.from);
+    let is_cold = |target: &Want| target.core == core.id && !core.shard.is_hot(target.key, target.from);
     let mut any_cold = false;
-    let mut left = room.bytes();
-    let mut wave = fetch_plan::deal(wants, lead, left);
-    let lead_max = wave.first().map_or(0, |(_, limit)| *limit);
+    let mut remaining = reservation.bytes();
+    let mut round = fetch_plan::deal(targets, first_index, remaining);
+    let first_limit = round.first().map_or(0, |(_, limit)| *limit);
     let mut whole = true;
     loop {
-        any_cold |= wave.iter().any(|&(place, _)| is_cold(&wants[place]));
-        let alone = wave.len() == 1;
-        let manner = Manner { whole: std::mem::take(&mut whole), alone };
-        for (place, gave) in read_wave(core, wants, &wave, manner, &mut log).await {
-            left = left.saturating_sub(wants[place].take_into(pieces, gave));
+        any_cold |= round.iter().any(|&(index, _)| is_cold(&targets[index]));
+        let alone = round.len() == 1;
+        let options = Manner { whole: std::mem::take(&mut whole), alone };
+        for (index, result) in read_wave(core, targets, &round, options, &mut log).await {
+            remaining = remaining.saturating_sub(targets[index].take_into(pieces, result));
         }
-        if left < room.bytes() / WORTH_A_READ {
+        if remaining < reservation.bytes() / WORTH_A_READ {
             break;
         }
-        wave = fetch_plan::deal(wants, lead, left);
-        if wave.is_empty() {
+        round = fetch_plan::deal(targets, first_index, remaining);
+        if round.is_empty() {
             break;
         }
         if alone {
             keep_copies(core, pieces, &mut log).await;
         }
     }
-    // Beside others the leading partition gave nothing above its limit; it gives at least one batch.
-    if wants[lead].bytes == 0 && wants[lead].is_readable() {
-        let manner = Manner { whole: true, alone: true };
-        for (place, gave) in read_wave(core, wants, &[(lead, 0)], manner, &mut log).await {
-            wants[place].take_into(pieces, gave);
+    // When read together with others, the first partition returns nothing if its first batch exceeds its limit. Read
+    // it again on its own, because it must return at least one batch.
+    if targets[first_index].bytes == 0 && targets[first_index].is_readable() {
+        let options = Manner { whole: true, alone: true };
+        for (index, result) in read_wave(core, targets, &[(first_index, 0)], options, &mut log).await {
+            targets[index].take_into(pieces, result);
         }
     }
-    // A batch above its limit came to memory that others need for their reads, as long as this client reads.
-    if wants[lead].bytes > lead_max
+    // An oversized batch would pin buffers that other reads need until this client has received it, so copy it if the
+    // budget allows.
+    if targets[first_index].bytes > first_limit
         && let kept = pieces.iter().map(|piece| piece.bytes().len()).sum()
         && core.copies.try_take(kept).is_some_and(|more| more.bytes() == kept)
     {
         keep_copies(core, pieces, &mut log).await;
     }
     let copied = |piece: &Piece<R>| if let Piece::Copied(bytes) = piece { bytes.len() } else { 0 };
-    room.resize(pieces.iter().map(copied).sum());
-    (Held { log, copies: Some(room) }, any_cold)
+    reservation.resize(pieces.iter().map(copied).sum());
+    (Held { log, copies: Some(reservation) }, any_cold)
 }
 
-/// Reads partitions, those of all cores at the same time; the leading one comes first in the wave.
+/// Reads one round of partitions concurrently on their cores. Only the first entry of `round` may exceed its limit.
 async fn read_wave<R: Runtime>(
     core: &Rc<Core<R>>,
-    wants: &[Want],
-    wave: &[(usize, usize)],
-    manner: Manner,
+    targets: &[Want],
+    round: &[(usize, usize)],
+    options: Manner,
     log: &mut LeaseGuard,
 ) -> Vec<(usize, Result<Gave<R>, FetchError>)> {
-    let leads_at = wave.first().map(|&(place, _)| wants[place].core);
-    let of = |at: CoreId| wave.iter().filter(move |(place, _)| wants[*place].core == at);
-    let asked = |at| of(at).map(|&(place, limit)| wants[place].read_want(limit)).collect::<Vec<_>>();
-    let manner = |at| Manner { whole: manner.whole && leads_at == Some(at), ..manner };
-    let mut cores = fetch_plan::other_cores(core, wants);
+    let first_core = round.first().map(|&(index, _)| targets[index].core);
+    let entries_on = |owner: CoreId| round.iter().filter(move |(index, _)| targets[*index].core == owner);
+    let requested =
+        |owner| entries_on(owner).map(|&(index, limit)| targets[index].read_want(limit)).collect::<Vec<_>>();
+    let options = |owner| Manner { whole: options.whole && first_core == Some(owner), ..options };
+    let mut cores = fetch_plan::other_cores(core, targets);
     cores.push(core.id);
-    cores.retain(|at| of(*at).next().is_some());
-    let answers = join_all(cores.iter().map(|&at| core.read_at(at, asked(at), manner(at)))).await;
-    let mut gave = Vec::with_capacity(wave.len());
-    for (at, answer) in cores.into_iter().zip(answers) {
-        log.take_over(answer.log);
-        gave.extend(of(at).map(|(place, _)| *place).zip(answer.reads));
+    cores.retain(|owner| entries_on(*owner).next().is_some());
+    let responses =
+        join_all(cores.iter().map(|&owner| core.read_at(owner, requested(owner), options(owner)))).await;
+    let mut results = Vec::with_capacity(round.len());
+    for (owner, response) in cores.into_iter().zip(responses) {
+        log.take_over(response.log);
+        results.extend(entries_on(owner).map(|(index, _)| *index).zip(response.reads));
     }
-    gave
+    results
 }
 
-/// Copies what an answer holds of the log's memory, and gives that back.
+/// Copies the response's record bytes to the heap and releases the log memory that they pinned.
 async fn keep_copies<R: Runtime>(core: &Core<R>, pieces: &mut [Piece<R>], log: &mut LeaseGuard) {
     for piece in pieces.iter_mut().filter(|piece| !matches!(piece, Piece::Copied(_))) {
         let work = core.begin_work();

@@ -1,20 +1,20 @@
-//! Whether a fetch belongs to a session.
+//! How a Fetch request uses fetch sessions (KIP-227).
 
-/// The first version that names topics by id.
+/// The first Fetch version that identifies topics by ID.
 pub(crate) const VERSION_WITH_IDS: i16 = 13;
 
-/// How a request stands to its session.
+/// Whether a fetch is sessionless, opens a session or continues one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Footing {
-    /// It stands alone.
+    /// A full fetch without a session.
     Alone,
-    /// Its answer opens a session, if there is room.
+    /// A full fetch that opens a session, if the session cache has capacity.
     Opens,
-    /// It changes what an open session asks for.
+    /// An incremental fetch within an existing session.
     GoesOn {
-        /// The session.
+        /// The session ID.
         id: i32,
-        /// The epoch of this request.
+        /// The session epoch of this request.
         epoch: i32,
     },
 }

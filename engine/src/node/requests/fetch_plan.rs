@@ -1,4 +1,4 @@
-//! What one Fetch asks for, and what was found of it.
+//! Resolves the partitions of a fetch, tracks their state and divides the response's byte budget among them.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -25,12 +25,12 @@ use crate::node::purgatory::fetch::DelayedFetch;
 use crate::node::reads::want::{Gave, Read, ReadWant};
 use crate::shard::{Bounds, FetchError, Glance, Isolation, Place};
 
-/// Memory that the fetches of one connection use again and again.
+/// Buffers reused by successive fetches on one connection.
 pub(crate) struct FetchScratch<R: Runtime> {
     pub(crate) wants: Vec<Want>,
-    /// The record bytes of all of them.
+    /// The record bytes of all targets.
     pub(crate) pieces: Vec<Piece<R>>,
-    /// What the last fetch without a session was read from first.
+    /// The partition that the previous full fetch read first.
     led: Option<PartitionKey>,
 }
 
@@ -41,7 +41,7 @@ impl<R: Runtime> Default for FetchScratch<R> {
 }
 
 impl<R: Runtime> FetchScratch<R> {
-    /// Forgets what the last fetch left, and memory beyond what is kept.
+    /// Clears the buffers and shrinks them to their maximum retained capacity.
     pub(crate) fn clear(&mut self) {
         self.wants.clear();
         self.pieces.clear();
@@ -49,106 +49,109 @@ impl<R: Runtime> FetchScratch<R> {
         self.pieces.shrink_to(FETCH_KEPT_MAX);
     }
 
-    /// The place of the partition that is read first, if there is anything to read. The others follow in
-    /// request order, and then those before it.
+    /// Returns the index of the partition to read first, or `None` if no partition has data. The others follow in
+    /// request order, wrapping around.
     ///
-    /// A session's order gives each its turn. Without one a client may name its partitions in the same order
-    /// each time, or take turns itself, and leave out what it has enough of: so whatever the order of the
-    /// request, each that has anything leads once in a round, in the order of their keys.
-    pub(crate) fn lead(&mut self, footing: Footing) -> Option<usize> {
-        let readable = || self.wants.iter().enumerate().filter(|(_, w)| w.is_readable());
-        if matches!(footing, Footing::GoesOn { .. }) {
-            return readable().next().map(|(place, _)| place);
+    /// A fetch session rotates its partitions itself. A sessionless client may keep a fixed order, rotate it, or omit
+    /// partitions for which it has enough data. To avoid starvation in all of these cases, the first position cycles
+    /// through the readable partitions in key order, regardless of request order.
+    pub(crate) fn lead(&mut self, mode: Footing) -> Option<usize> {
+        let readable = || self.wants.iter().enumerate().filter(|(_, t)| t.is_readable());
+        if matches!(mode, Footing::GoesOn { .. }) {
+            return readable().next().map(|(index, _)| index);
         }
-        let lowest = |above| readable().filter(|(_, w)| Some(w.key) > above).min_by_key(|(_, w)| w.key);
+        let lowest = |above| readable().filter(|(_, t)| Some(t.key) > above).min_by_key(|(_, t)| t.key);
         let found = match self.led {
             None => readable().next(),
-            led => lowest(led).or_else(|| lowest(None)),
+            previous => lowest(previous).or_else(|| lowest(None)),
         };
-        let (place, key) = found.map(|(place, want)| (place, want.key))?;
+        let (index, key) = found.map(|(index, target)| (index, target.key))?;
         self.led = Some(key);
-        Some(place)
+        Some(index)
     }
 }
 
-/// All of them from this place on, and then those before it.
-pub(crate) fn round(wants: &mut [Want], place: usize) -> impl Iterator<Item = &mut Want> {
-    let (before, rest) = wants.split_at_mut(place);
+/// Iterates over all targets, starting at `index` and wrapping around.
+pub(crate) fn round(targets: &mut [Want], index: usize) -> impl Iterator<Item = &mut Want> {
+    let (before, rest) = targets.split_at_mut(index);
     rest.iter_mut().chain(before)
 }
 
-/// Partitions that are read together: their places, and how many bytes each may give.
+/// Partitions that are read concurrently, as pairs of target index and byte limit.
 pub(crate) type Wave = Vec<(usize, usize)>;
 
-/// Deals `left` bytes out to partitions that were not read yet, from place `lead` on. The first of all has its turn
-/// even without any.
-pub(crate) fn deal(wants: &mut [Want], lead: usize, mut left: usize) -> Wave {
-    let mut wave = Wave::new();
-    for place in (lead..wants.len()).chain(0..lead) {
-        let want = &mut wants[place];
-        if !want.is_readable() || want.dealt {
+/// Divides `remaining` bytes among the unread partitions, starting at `first_index`. The partition at `first_index`
+/// is included even if no bytes remain.
+pub(crate) fn deal(targets: &mut [Want], first_index: usize, mut remaining: usize) -> Wave {
+    let mut planned = Wave::new();
+    for index in (first_index..targets.len()).chain(0..first_index) {
+        let target = &mut targets[index];
+        if !target.is_readable() || target.dealt {
             continue;
         }
-        if left == 0 && place != lead {
+        if remaining == 0 && index != first_index {
             break;
         }
-        let there = usize::try_from(want.available).unwrap_or(usize::MAX);
-        let limit = there.min(want.bytes_max).min(left);
-        want.dealt = true;
-        left -= limit;
-        wave.push((place, limit));
+        let available = usize::try_from(target.available).unwrap_or(usize::MAX);
+        let limit = available.min(target.bytes_max).min(remaining);
+        target.dealt = true;
+        remaining -= limit;
+        planned.push((index, limit));
     }
-    wave
+    planned
 }
 
-/// One partition of a fetch.
+/// One partition of a fetch: the requested position, the partition's state and the result of the read.
 pub(crate) struct Want {
     pub(crate) core: CoreId,
     pub(crate) key: PartitionKey,
     pub(crate) from: Offset,
     last_epoch: LeaderEpoch,
     pub(crate) bytes_max: usize,
-    /// What the reader wants to see of transactions.
+    /// The consumer's isolation level.
     pub(crate) isolation: Isolation,
-    /// Why it is not served; then nothing else counts.
+    /// The partition's error. If it is set, no offsets or records are returned.
     pub(crate) error: Option<ErrorCode>,
-    /// It did not exist when the request came. The others are waited for all the same, as Kafka does.
+    /// The partition is unknown, unauthorized or a duplicate. As in Kafka, this error does not stop the fetch from
+    /// waiting for the other partitions.
     pub(crate) unknown: bool,
-    /// Who leads it, for a client whose idea of that is another.
+    /// The current leader, returned as a hint to a client with stale metadata.
     pub(crate) leader: LeaderIdAndEpoch,
     pub(crate) bounds: Option<Bounds>,
-    /// Where the reader's log leaves ours; then it gets no records.
+    /// The point at which the consumer's history diverges from this log. If it is set, no records are returned.
     pub(crate) diverging: Option<EpochEnd>,
-    /// This broker follows it.
+    /// Whether this broker is a follower of the partition.
     is_follower: bool,
-    /// Who should be asked instead; then it gets no records either.
+    /// The replica that the consumer should fetch from instead. If it is set, no records are returned.
     pub(crate) nearer: Option<NodeId>,
-    /// Bytes that there would be, roughly, and never less.
+    /// An estimate of the bytes available, which is never too low.
     pub(crate) available: u64,
-    /// Whether that came from memory, at the last look.
+    /// Whether the available data was in memory at the last peek.
     pub(crate) is_hot: bool,
-    /// It is being read for this answer, or was.
+    /// Whether the partition has been included in a read round of this fetch.
     pub(crate) dealt: bool,
-    /// Its places in the list of pieces.
+    /// The range of this partition's record bytes in [`FetchScratch::pieces`].
     pub(crate) pieces: Range<usize>,
     pub(crate) bytes: usize,
-    /// The aborted transactions that touch them, for who reads committed ones.
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub(crate) aborted: Vec<AbortedTxn>,
-    /// Its place in the session that the request goes on with, and its topic's number there.
+    /// The partition's slot in the fetch session. Set only for incremental fetches.
     pub(crate) slot: u32,
+    /// The topic's index in the fetch session. Set only for incremental fetches.
     pub(crate) topic: u32,
-    /// Whether the answer names it: within a session if there is news, else unless the request names it again later.
+    /// Whether the response lists this partition. An incremental response omits unchanged partitions, and a full
+    /// response omits all but the last of any duplicates.
     pub(crate) told: bool,
 }
 
 impl Want {
-    /// Its reader may not read it. Others are waited for all the same.
+    /// Marks the partition as unauthorized. The fetch still waits for its other partitions.
     fn forbidden(self) -> Want {
         Want { unknown: true, error: Some(ErrorCode::TopicAuthorizationFailed), ..self }
     }
 }
 
-/// What a request asks of one partition.
+/// Extracts the fetch parameters of one requested partition.
 pub(crate) fn asked_of(partition: &Partition) -> Asked {
     Asked {
         partition: partition.partition,
@@ -159,10 +162,10 @@ pub(crate) fn asked_of(partition: &Partition) -> Asked {
     }
 }
 
-/// So many partitions are held against each other one by one, which takes no memory.
+/// Up to this many partitions, duplicates are found by pairwise comparison, which avoids an allocation.
 const COMPARED_MAX: usize = 32;
 
-/// Finds the partitions of a request, in its order. Of one that it names several times only the last word counts.
+/// Resolves the partitions of a full fetch, in request order. If a partition is repeated, its last entry wins.
 pub(crate) fn resolve<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
@@ -177,36 +180,37 @@ pub(crate) fn resolve<R: Runtime>(
         let by_id = version >= 13;
         let entry =
             if by_id { catalog.topic_by_id(TopicId(topic.topic_id)) } else { catalog.topic(topic.topic) };
-        // By an id that is not there nothing is named that could be judged.
+        // An unknown topic ID has no name to authorize.
         let name = entry.map_or(topic.topic, |entry| &entry.topic.name);
-        let may = (by_id && entry.is_none()) || reader.may_read(name);
+        let authorized = (by_id && entry.is_none()) || reader.may_read(name);
         for partition in &topic.partitions {
-            let want = want((core, image, reader), entry.filter(|_| may), by_id, &asked_of(&partition));
-            out.push(if may { want } else { want.forbidden() });
+            let target =
+                want((core, image, reader), entry.filter(|_| authorized), by_id, &asked_of(&partition));
+            out.push(if authorized { target } else { target.forbidden() });
         }
     }
     leave_out_repeated(out);
 }
 
-fn leave_out_repeated(wants: &mut [Want]) {
+fn leave_out_repeated(targets: &mut [Want]) {
     let mut seen = FxHashSet::default();
-    let has_many = wants.len() > COMPARED_MAX;
-    for place in (0..wants.len()).rev() {
-        let (before, later) = wants.split_at_mut(place + 1);
-        let want = &mut before[place];
-        // Topics that are not known have no key of their own.
-        let is_known = want.key.topic != TopicId::ZERO;
+    let has_many = targets.len() > COMPARED_MAX;
+    for index in (0..targets.len()).rev() {
+        let (before, later) = targets.split_at_mut(index + 1);
+        let target = &mut before[index];
+        // All unknown topics share the zero ID, so equal keys do not imply duplicates.
+        let is_known = target.key.topic != TopicId::ZERO;
         let is_repeated = match has_many {
-            true => !seen.insert(want.key),
-            false => later.iter().any(|other| other.key == want.key),
+            true => !seen.insert(target.key),
+            false => later.iter().any(|other| other.key == target.key),
         };
         if is_known && is_repeated {
-            (want.told, want.unknown, want.error) = (false, true, Some(ErrorCode::InvalidRequest));
+            (target.told, target.unknown, target.error) = (false, true, Some(ErrorCode::InvalidRequest));
         }
     }
 }
 
-/// Finds the partitions of a session, in its order.
+/// Resolves the partitions of a fetch session, in session order.
 pub(crate) fn resolve_session<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
@@ -216,11 +220,11 @@ pub(crate) fn resolve_session<R: Runtime>(
 ) {
     out.clear();
     let image = catalog.image();
-    // Partitions of one topic mostly stand together: its name is looked up once for a row of them.
+    // Partitions of one topic are usually adjacent, so reuse the previous lookup.
     let mut last: Option<(TopicRef<'_>, Option<&Rc<TopicEntry>>, bool)> = None;
-    for (slot, topic, asked) in session.partitions() {
-        let (entry, may) = match last {
-            Some((before, entry, may)) if before == topic => (entry, may),
+    for (slot, topic, requested) in session.partitions() {
+        let (entry, authorized) = match last {
+            Some((before, entry, authorized)) if before == topic => (entry, authorized),
             _ => match topic {
                 TopicRef::Name(name) => (catalog.topic(name), reader.may_read(name)),
                 TopicRef::Id(id) => {
@@ -229,10 +233,10 @@ pub(crate) fn resolve_session<R: Runtime>(
                 }
             },
         };
-        last = Some((topic, entry, may));
-        let want = want((core, image, reader), entry.filter(|_| may), session.is_by_id(), asked);
-        let want = if may { want } else { want.forbidden() };
-        out.push(Want { slot, topic: session.topic_of(slot), ..want });
+        last = Some((topic, entry, authorized));
+        let target = want((core, image, reader), entry.filter(|_| authorized), session.is_by_id(), requested);
+        let target = if authorized { target } else { target.forbidden() };
+        out.push(Want { slot, topic: session.topic_of(slot), ..target });
     }
 }
 
@@ -240,14 +244,14 @@ fn want<R: Runtime>(
     (core, image, reader): (&Core<R>, &Image, Reader<'_>),
     entry: Option<&Rc<TopicEntry>>,
     by_id: bool,
-    asked: &Asked,
+    requested: &Asked,
 ) -> Want {
-    let mut want = Want {
+    let mut target = Want {
         core: core.id,
-        key: PartitionKey { topic: entry.map_or(TopicId::ZERO, |e| e.topic.id), index: asked.partition },
-        from: Offset(asked.offset),
-        last_epoch: LeaderEpoch(asked.last_epoch),
-        bytes_max: usize::try_from(asked.bytes_max).unwrap_or(0),
+        key: PartitionKey { topic: entry.map_or(TopicId::ZERO, |e| e.topic.id), index: requested.partition },
+        from: Offset(requested.offset),
+        last_epoch: LeaderEpoch(requested.last_epoch),
+        bytes_max: usize::try_from(requested.bytes_max).unwrap_or(0),
         isolation: Isolation::default(),
         error: None,
         unknown: false,
@@ -267,40 +271,42 @@ fn want<R: Runtime>(
         told: true,
     };
     let Some(entry) = entry else {
-        want.unknown = true;
-        want.error = Some(if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition });
-        return want;
+        target.unknown = true;
+        target.error =
+            Some(if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition });
+        return target;
     };
-    let state = usize::try_from(asked.partition).ok().and_then(|i| entry.topic.partitions.get(i));
+    let state = usize::try_from(requested.partition).ok().and_then(|i| entry.topic.partitions.get(i));
     let Some(state) = state else {
-        want.unknown = true;
-        want.error = Some(ErrorCode::UnknownTopicOrPartition);
-        return want;
+        target.unknown = true;
+        target.error = Some(ErrorCode::UnknownTopicOrPartition);
+        return target;
     };
-    want.core = core.node.core_of(state);
-    want.leader = LeaderIdAndEpoch {
+    target.core = core.node.core_of(state);
+    target.leader = LeaderIdAndEpoch {
         leader_id: state.leader.map_or(-1, |node| node.0),
         leader_epoch: state.leader_epoch.0,
     };
-    want.is_follower = !core.node.leads(state);
-    let is_served = !want.is_follower || reader.takes_followers && core.node.holds(state);
-    want.error = if is_served {
-        check_epoch(asked.leader_epoch, state.leader_epoch.0)
+    target.is_follower = !core.node.leads(state);
+    let is_served = !target.is_follower || reader.takes_followers && core.node.holds(state);
+    target.error = if is_served {
+        check_epoch(requested.leader_epoch, state.leader_epoch.0)
     } else {
         Some(ErrorCode::NotLeaderOrFollower)
     };
-    if !want.is_follower {
-        want.nearer = reader.nearer(image, asked.partition, state);
+    if !target.is_follower {
+        target.nearer = reader.nearer(image, requested.partition, state);
     }
-    want
+    target
 }
 
-/// What a client is told whose idea of the leader is not ours (KIP-320); −1 skips the check.
-pub(crate) fn check_epoch(theirs: i32, ours: i32) -> Option<ErrorCode> {
-    match theirs {
+/// Returns an error if the client's leader epoch differs from the current one (KIP-320). An epoch of -1 skips the
+/// check.
+pub(crate) fn check_epoch(client_epoch: i32, current_epoch: i32) -> Option<ErrorCode> {
+    match client_epoch {
         -1 => None,
-        epoch if epoch < ours => Some(ErrorCode::FencedLeaderEpoch),
-        epoch if epoch > ours => Some(ErrorCode::UnknownLeaderEpoch),
+        epoch if epoch < current_epoch => Some(ErrorCode::FencedLeaderEpoch),
+        epoch if epoch > current_epoch => Some(ErrorCode::UnknownLeaderEpoch),
         _ => None,
     }
 }
@@ -320,12 +326,12 @@ impl Want {
         }
     }
 
-    /// Whether the client must look for the leader (KIP-951).
+    /// Returns whether the client's leader metadata is stale, so that it should get a leader hint (KIP-951).
     pub(crate) fn is_misdirected(&self) -> bool {
         matches!(self.error, Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
     }
 
-    /// Whether the answer must not wait: there is an error, or the reader must go back or elsewhere.
+    /// Returns whether the fetch must complete immediately to report an error, a divergence or a preferred replica.
     pub(crate) fn is_urgent(&self) -> bool {
         !self.unknown && (self.error.is_some() || self.diverging.is_some() || self.nearer.is_some())
     }
@@ -342,13 +348,13 @@ impl Want {
         self.available = 0;
     }
 
-    /// Takes what was read for it, into the list of all record bytes; the bytes.
+    /// Stores a read result and appends its record bytes to `all`. Returns the number of bytes read.
     pub(crate) fn take_into<R: Runtime>(
         &mut self,
         all: &mut Vec<Piece<R>>,
-        gave: Result<Gave<R>, FetchError>,
+        result: Result<Gave<R>, FetchError>,
     ) -> usize {
-        self.take(gave.map(|Gave { bounds, pieces, aborted }| {
+        self.take(result.map(|Gave { bounds, pieces, aborted }| {
             let start = all.len();
             all.extend(pieces);
             let bytes = all[start..].iter().map(|piece| piece.bytes().len()).sum();
@@ -356,7 +362,7 @@ impl Want {
         }))
     }
 
-    /// Takes what was read for it; the bytes.
+    /// Stores a read result. Returns the number of bytes read.
     pub(crate) fn take(&mut self, read: Result<Read, FetchError>) -> usize {
         match read {
             Ok(read) => {
@@ -370,7 +376,7 @@ impl Want {
         self.bytes
     }
 
-    /// Whether there is anything to read for it.
+    /// Returns whether the partition has data to read and no error.
     pub(crate) fn is_readable(&self) -> bool {
         self.error.is_none() && self.available > 0
     }
@@ -385,41 +391,41 @@ impl Want {
     }
 }
 
-/// Other cores that a fetch needs, ascending, each once.
-pub(crate) fn other_cores<R: Runtime>(core: &Core<R>, wants: &[Want]) -> SmallVec<[CoreId; 4]> {
+/// Returns the other cores that own partitions of this fetch, sorted and deduplicated.
+pub(crate) fn other_cores<R: Runtime>(core: &Core<R>, targets: &[Want]) -> SmallVec<[CoreId; 4]> {
     let mut cores: SmallVec<[CoreId; 4]> = SmallVec::new();
-    for want in wants.iter().filter(|w| w.error.is_none() && w.core != core.id) {
-        if let Err(at) = cores.binary_search(&want.core) {
-            cores.insert(at, want.core);
+    for target in targets.iter().filter(|t| t.error.is_none() && t.core != core.id) {
+        if let Err(at) = cores.binary_search(&target.core) {
+            cores.insert(at, target.core);
         }
     }
     cores
 }
 
-/// Looks at the partitions of this core.
-pub(crate) fn peek_here<R: Runtime>(core: &Core<R>, wants: &mut [Want]) {
-    for want in wants.iter_mut().filter(|w| w.error.is_none() && w.core == core.id) {
-        want.note(core.glance(want.place()));
+/// Refreshes the offsets and available bytes of this core's partitions, without reading records.
+pub(crate) fn peek_here<R: Runtime>(core: &Core<R>, targets: &mut [Want]) {
+    for target in targets.iter_mut().filter(|t| t.error.is_none() && t.core == core.id) {
+        target.note(core.glance(target.place()));
     }
 }
 
-/// Looks at every partition.
-pub(crate) async fn peek<R: Runtime>(core: &Rc<Core<R>>, wants: &mut [Want]) {
-    peek_here(core, wants);
-    for at in other_cores(core, wants) {
-        let mut theirs: Vec<&mut Want> =
-            wants.iter_mut().filter(|w| w.error.is_none() && w.core == at).collect();
-        let asked = theirs.iter().map(|w| w.place()).collect();
-        let peeked = core.peek_all(at, asked).await;
-        theirs.iter_mut().zip(peeked).for_each(|(want, peeked)| want.note(peeked));
+/// Refreshes the offsets and available bytes of all partitions, on every core.
+pub(crate) async fn peek<R: Runtime>(core: &Rc<Core<R>>, targets: &mut [Want]) {
+    peek_here(core, targets);
+    for owner in other_cores(core, targets) {
+        let mut remote: Vec<&mut Want> =
+            targets.iter_mut().filter(|t| t.error.is_none() && t.core == owner).collect();
+        let requested = remote.iter().map(|t| t.place()).collect();
+        let peeked = core.peek_all(owner, requested).await;
+        remote.iter_mut().zip(peeked).for_each(|(target, peeked)| target.note(peeked));
     }
 }
 
-/// Begins to wait for every partition, wherever it is.
-pub(crate) fn delay<R: Runtime>(core: &Rc<Core<R>>, wants: &[Want]) -> DelayedFetch<R> {
+/// Registers a delayed fetch that watches the partitions on their owning cores.
+pub(crate) fn delay<R: Runtime>(core: &Rc<Core<R>>, targets: &[Want]) -> DelayedFetch<R> {
     let mut delayed = core.delay_fetch();
-    for at in std::iter::once(core.id).chain(other_cores(core, wants)) {
-        delayed.add(at, wants.iter().filter(|w| w.error.is_none() && w.core == at).map(|w| w.key));
+    for owner in std::iter::once(core.id).chain(other_cores(core, targets)) {
+        delayed.add(owner, targets.iter().filter(|t| t.error.is_none() && t.core == owner).map(|t| t.key));
     }
     delayed
 }

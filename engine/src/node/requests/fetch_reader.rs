@@ -1,13 +1,14 @@
-//! Which replica serves a consumer: the leader, or one in its own rack (KIP-392).
+//! Chooses the replica that serves a consumer: the leader, or a follower in the consumer's rack (KIP-392).
 //!
-//! | a consumer | of a partition that this broker | gets |
-//! |---|---|---|
-//! | in another rack, which has an in-sync replica | leads | no records, but that replica's id: it asks there for some minutes |
-//! | any other | leads | records |
-//! | of version 11 or later | follows | records up to where this replica knows them to be everywhere |
-//! | who wants what this replica does not have | follows | NOT_LEADER_OR_FOLLOWER: only a leader knows whether it is gone |
+//! - If the consumer is in another rack that has an in-sync replica, the leader returns that replica's ID and no
+//!   records. The consumer then fetches from that replica for several minutes.
+//! - Otherwise the leader returns records.
+//! - A follower serves Fetch version 11 and later, up to its own high watermark.
+//! - A follower returns NOT_LEADER_OR_FOLLOWER for an offset that it does not have, because only the leader knows
+//!   whether the offset is out of range.
 //!
-//! An in-sync replica has all that readers have seen, so whoever is sent there can go on where it stands.
+//! An in-sync replica has every record below the high watermark, so a redirected consumer can continue from its
+//! current position.
 
 use wire::fetch::Request;
 
@@ -17,17 +18,17 @@ use crate::io::Runtime;
 use crate::metadata::{Image, Operation, PartitionState};
 use crate::node::core::Core;
 
-/// The first version whose consumers know that there are other replicas than the leader.
+/// The first Fetch version that supports fetching from followers.
 const VERSION_WITH_RACKS: i16 = 11;
 
-/// What of a request says which replicas may serve it.
+/// The consumer's properties that determine which topics it may read and which replicas may serve it.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
-    /// Whether followers may.
+    /// Whether the consumer supports fetching from followers.
     pub(crate) takes_followers: bool,
-    /// Where it stands, if replicas are chosen by that and this broker stands elsewhere.
+    /// The consumer's rack, if rack-aware selection is enabled and this broker is in a different rack.
     rack: Option<&'a str>,
-    /// The listener by which it has to reach them.
+    /// The name of the consumer's listener, which a preferred replica must also have.
     listener: &'a str,
     permit: &'a Permit,
 }
@@ -49,24 +50,24 @@ impl<'a> Reader<'a> {
         Reader { takes_followers: version >= VERSION_WITH_RACKS, rack, listener, permit }
     }
 
-    /// Whether it may read a topic.
+    /// Returns whether the consumer is authorized to read `topic`.
     pub(crate) fn may_read(&self, topic: &str) -> bool {
         self.permit.is_free() || self.permit.topic(Operation::Read, topic).is_ok()
     }
 
-    /// The replica that should serve it instead of this broker, which leads the partition with this index.
+    /// Returns an in-sync replica in the consumer's rack for partition `index`, which this broker leads.
     pub(crate) fn nearer(&self, image: &Image, index: i32, state: &PartitionState) -> Option<NodeId> {
         let rack = self.rack?;
-        let is_near = |node: &NodeId| {
+        let is_candidate = |node: &NodeId| {
             let broker = image.broker(*node).filter(|_| image.is_live(*node));
             broker.is_some_and(|broker| {
                 broker.rack.as_deref() == Some(rack)
                     && broker.endpoints.iter().any(|endpoint| endpoint.name == self.listener)
             })
         };
-        let near = || state.isr.iter().copied().filter(is_near);
-        // Each has its share of the partitions.
-        let count = near().count().max(1);
-        near().nth(usize::try_from(index).unwrap_or(0) % count)
+        let candidates = || state.isr.iter().copied().filter(is_candidate);
+        // Spread the partitions over the candidates.
+        let count = candidates().count().max(1);
+        candidates().nth(usize::try_from(index).unwrap_or(0) % count)
     }
 }

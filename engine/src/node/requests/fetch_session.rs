@@ -1,7 +1,7 @@
-//! How a fetch stands to its session (KIP-227): none, opened by it, or gone on with.
+//! Opens, continues and closes fetch sessions (KIP-227).
 //!
-//! A session lives on the core that opened it. A client that comes back through another core is told
-//! FETCH_SESSION_ID_NOT_FOUND, as after an eviction, and opens another.
+//! A session belongs to the core that opened it. A client that reconnects to another core gets
+//! FETCH_SESSION_ID_NOT_FOUND, as it would after an eviction, and opens a new session.
 
 use std::rc::Rc;
 
@@ -19,17 +19,18 @@ use crate::node::core::Core;
 /// The epoch of a request that opens a session.
 const OPENS: i32 = 0;
 
-/// The epoch of a request that wants none.
+/// The epoch of a request that does not use a session.
 const SESSIONLESS: i32 = -1;
 
-/// Finds out how a request stands, closes the session that it ends, and lists what it wants.
+/// Determines the request's session mode and resolves its partitions into `targets`. A full fetch that carries a
+/// session ID closes that session.
 pub(crate) fn begin<R: Runtime>(
     core: &Rc<Core<R>>,
     now: Instant,
     version: i16,
     reader: Reader<'_>,
     request: &Request<'_>,
-    wants: &mut Vec<Want>,
+    targets: &mut Vec<Want>,
 ) -> Result<Footing, SessionError> {
     let (id, epoch) = (request.session_id, request.session_epoch);
     let catalog = core.catalog();
@@ -37,11 +38,11 @@ pub(crate) fn begin<R: Runtime>(
         if id != 0 {
             core.close_fetch_session(id);
         }
-        fetch_plan::resolve(core, &catalog, version, reader, request, wants);
+        fetch_plan::resolve(core, &catalog, version, reader, request, targets);
         return Ok(if epoch == OPENS { Footing::Opens } else { Footing::Alone });
     }
     let by_id = version >= VERSION_WITH_IDS;
-    let asked = request.topics.iter().flat_map(|topic| {
+    let requested = request.topics.iter().flat_map(|topic| {
         let name = topic_ref(by_id, topic.topic, topic.topic_id);
         topic.partitions.into_iter().map(move |p| (name, asked_of(&p)))
     });
@@ -50,47 +51,47 @@ pub(crate) fn begin<R: Runtime>(
         topic.partitions.into_iter().map(move |p| (name, p))
     });
     let mut sessions = core.fetch_sessions.borrow_mut();
-    match sessions.go_on(now, (id, epoch), by_id, asked, forgotten)? {
+    match sessions.go_on(now, (id, epoch), by_id, requested, forgotten)? {
         Some(session) => {
-            fetch_plan::resolve_session(core, &catalog, reader, session, wants);
+            fetch_plan::resolve_session(core, &catalog, reader, session, targets);
             Ok(Footing::GoesOn { id, epoch })
         }
         None => {
-            wants.clear();
+            targets.clear();
             Ok(Footing::Alone)
         }
     }
 }
 
-/// Opens a session for a request whose wants are about to be told; its id, 0 if there is no room.
+/// Opens a session that starts from the response about to be sent. Returns its ID, or 0 if the cache is full.
 pub(crate) fn open<R: Runtime>(
     core: &Core<R>,
     now: Instant,
     version: i16,
     request: &Request<'_>,
-    wants: &[Want],
+    targets: &[Want],
 ) -> i32 {
     let by_id = version >= VERSION_WITH_IDS;
-    let asked = request.topics.iter().flat_map(|topic| {
+    let requested = request.topics.iter().flat_map(|topic| {
         let name = topic_ref(by_id, topic.topic, topic.topic_id);
         topic.partitions.into_iter().map(move |p| (name, asked_of(&p)))
     });
-    let asked = asked.zip(wants).filter(|(_, want)| want.told);
-    let partitions = asked.map(|((topic, asked), want)| (topic, asked, outcome(want)));
+    let requested = requested.zip(targets).filter(|(_, target)| target.told);
+    let partitions = requested.map(|((topic, requested), target)| (topic, requested, outcome(target)));
     core.fetch_sessions.borrow_mut().open(now, by_id, partitions, || core.fresh_session_id())
 }
 
-/// Marks the wants that a session's answer names.
+/// Updates the session with the fetch results and marks the partitions that the incremental response must include.
 pub(crate) fn tell<R: Runtime>(
     core: &Core<R>,
     id: i32,
     epoch: i32,
-    wants: &mut [Want],
+    targets: &mut [Want],
 ) -> Result<(), SessionError> {
     let mut sessions = core.fetch_sessions.borrow_mut();
     let session = sessions.answering(id, epoch)?;
-    for want in wants {
-        want.told = session.tell(want.slot, &outcome(want));
+    for target in targets {
+        target.told = session.tell(target.slot, &outcome(target));
     }
     session.answered();
     Ok(())
@@ -100,14 +101,14 @@ fn topic_ref(by_id: bool, name: &str, id: uuid::Uuid) -> TopicRef<'_> {
     if by_id { TopicRef::Id(TopicId(id)) } else { TopicRef::Name(name) }
 }
 
-fn outcome(want: &Want) -> Outcome {
-    match want.bounds.filter(|_| want.error.is_none()) {
+fn outcome(target: &Want) -> Outcome {
+    match target.bounds.filter(|_| target.error.is_none()) {
         None => Outcome { high_watermark: -1, log_start: -1, bytes: 0, special: true },
         Some(bounds) => Outcome {
             high_watermark: bounds.high_watermark.0,
             log_start: bounds.log_start.0,
-            bytes: want.bytes,
-            special: want.diverging.is_some() || want.nearer.is_some(),
+            bytes: target.bytes,
+            special: target.diverging.is_some() || target.nearer.is_some(),
         },
     }
 }

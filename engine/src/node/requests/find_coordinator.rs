@@ -1,4 +1,4 @@
-//! FindCoordinator (10): who leads the partition that keeps a group, or a transactional id, coordinates it.
+//! FindCoordinator (10): returns the leader of the internal topic partition that stores a group or transactional ID.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::node::catalog::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::transactions::run::partition_of_transaction;
 
-/// What stands where there is no node.
+/// The node ID and port in an error result.
 const NO_NODE: i32 = -1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -23,34 +23,35 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let found = match request.key_type {
         KEY_GROUP => there(&call, OFFSETS_TOPIC).await,
         KEY_TRANSACTION => there(&call, TRANSACTIONS_TOPIC).await,
-        _ => Err((ErrorCode::InvalidRequest, "unknown type of coordinator")),
+        _ => Err((ErrorCode::InvalidRequest, "unknown coordinator type")),
     };
     let permit = call.permit();
-    let may = |key: &str| match request.key_type {
+    let authorize = |key: &str| match request.key_type {
         KEY_GROUP => permit.group(Operation::Describe, key),
         KEY_TRANSACTION => permit.transactional_id(Operation::Describe, key),
         _ => Ok(()),
     };
-    let one = |key: &str| {
-        let may = may(key).map_err(|code| (code, "the client may not see it"));
-        coordinator(&call, request.key_type, key, may.and(found))
+    let find = |key: &str| {
+        let authorized =
+            authorize(key).map_err(|code| (code, "not authorized to describe the coordinator key"));
+        coordinator(&call, request.key_type, key, authorized.and(found))
     };
     let response = if version >= 4 {
-        let (mut coordinators, mut pace) =
+        let (mut coordinators, mut pacer) =
             (Vec::with_capacity(request.coordinator_keys.len()), Pace::begin(call.core));
         for key in &request.coordinator_keys {
-            coordinators.push(one(key));
-            pace.step().await;
+            coordinators.push(find(key));
+            pacer.step().await;
         }
         Response { coordinators, ..Response::default() }
     } else {
-        let one = one(request.key);
+        let result = find(request.key);
         Response {
-            error_code: one.error_code,
-            error_message: one.error_message,
-            node_id: one.node_id,
-            host: one.host,
-            port: one.port,
+            error_code: result.error_code,
+            error_message: result.error_message,
+            node_id: result.node_id,
+            host: result.host,
+            port: result.port,
             ..Response::default()
         }
     };
@@ -58,10 +59,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// The topic whose partitions say who coordinates what is there from now on.
+/// Creates the coordinator's internal topic if it does not exist.
 async fn there<R: Runtime>(call: &Call<'_, R>, topic: &str) -> Result<(), (ErrorCode, &'static str)> {
     let created = internal_topics::create_unless_there(call.core, topic).await;
-    created.map_err(|code| (code, "the topic that says it could not be created"))
+    created.map_err(|code| (code, "failed to create the coordinator's internal topic"))
 }
 
 fn coordinator<R: Runtime>(
@@ -70,7 +71,7 @@ fn coordinator<R: Runtime>(
     key: &str,
     found: Result<(), (ErrorCode, &'static str)>,
 ) -> Coordinator<'static> {
-    let nowhere = |error_code, message: &'static str| Coordinator {
+    let failed = |error_code, message: &'static str| Coordinator {
         key: Cow::Owned(key.to_owned()),
         node_id: NO_NODE,
         port: NO_NODE,
@@ -79,7 +80,7 @@ fn coordinator<R: Runtime>(
         ..Coordinator::default()
     };
     if let Err((code, message)) = found {
-        return nowhere(code, message);
+        return failed(code, message);
     }
     let catalog = call.core.catalog();
     let found = match key_type {
@@ -87,7 +88,7 @@ fn coordinator<R: Runtime>(
         _ => group::partition_of_group(&catalog, key),
     };
     let Ok((_, partition)) = found else {
-        return nowhere(ErrorCode::CoordinatorNotAvailable, "the topic that says it is not there");
+        return failed(ErrorCode::CoordinatorNotAvailable, "the coordinator's internal topic does not exist");
     };
     let view = call.view();
     let nodes = view.nodes(catalog.image());
@@ -99,6 +100,6 @@ fn coordinator<R: Runtime>(
             port: i32::from(node.port),
             ..Coordinator::default()
         },
-        None => nowhere(ErrorCode::CoordinatorNotAvailable, "the broker that coordinates it is not there"),
+        None => failed(ErrorCode::CoordinatorNotAvailable, "the coordinator broker is unavailable"),
     }
 }

@@ -1,5 +1,5 @@
-//! What may come before a client has logged in, and once its login is over: nothing but what leads to one. No other decoder is
-//! within its reach until then.
+//! Restricts clients that are unauthenticated, or whose SASL session has expired, to the APIs needed to authenticate.
+//! The check runs before the body is decoded, so these clients cannot reach any other decoder.
 
 use wire::ApiKey;
 
@@ -7,15 +7,15 @@ use super::call::{Refused, Session};
 use crate::base::Instant;
 use crate::io::Runtime;
 
-/// Whether a request may be looked at.
+/// Checks that the API is allowed in the connection's current SASL state.
 pub(crate) fn pass<R: Runtime>(session: &Session<R>, key: ApiKey, now: Instant) -> Result<(), Refused> {
     let Some(login) = &session.login else { return Ok(()) };
-    let is_over = session.who.until.is_some_and(|until| until <= now);
-    let may = match key {
+    let is_expired = session.who.until.is_some_and(|until| until <= now);
+    let is_allowed = match key {
         ApiKey::SaslAuthenticate => login.is_under_way() || login.mechanism().is_some(),
         ApiKey::SaslHandshake => !login.is_under_way(),
-        ApiKey::ApiVersions => !login.is_under_way() && !is_over,
-        _ => login.mechanism().is_some() && !login.is_under_way() && !is_over,
+        ApiKey::ApiVersions => !login.is_under_way() && !is_expired,
+        _ => login.mechanism().is_some() && !login.is_under_way() && !is_expired,
     };
-    if may { Ok(()) } else { Err(Refused::Stranger) }
+    if is_allowed { Ok(()) } else { Err(Refused::Stranger) }
 }

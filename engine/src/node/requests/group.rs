@@ -1,4 +1,4 @@
-//! What the group APIs share: who coordinates a group, and the coordinator's refusals as Kafka's codes.
+//! Shared by the group APIs: routing to the group coordinator, and mapping its errors to Kafka error codes.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -14,16 +14,16 @@ use crate::node::coordinators::host::Unready;
 use crate::node::core::Core;
 use crate::node::limits::GROUPS_ANSWER_BYTES_MAX;
 
-/// Where a group is coordinated.
+/// The location of a group's coordinator on this broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     /// The partition of the offsets topic.
     pub(crate) partition: i32,
-    /// The core that owns it.
+    /// The core that owns the partition.
     pub(crate) core: CoreId,
 }
 
-/// Which partition of the offsets topic keeps a group, and who leads that.
+/// Returns the index and state of the `__consumer_offsets` partition that stores a group.
 pub(crate) fn partition_of_group<'a>(
     catalog: &'a Catalog,
     group: &str,
@@ -31,27 +31,27 @@ pub(crate) fn partition_of_group<'a>(
     catalog.keeper(OFFSETS_TOPIC, group).ok_or(Unready::Unavailable)
 }
 
-/// What one answer has told of groups: each of them once, whatever was asked, and not without bounds.
+/// Deduplicates the groups in one response and bounds their total size.
 #[derive(Debug, Default)]
 pub(crate) struct Told<'a> {
     names: BTreeSet<&'a str>,
-    /// What the groups so far take.
+    /// The size of the groups added so far, in bytes.
     pub(crate) bytes: usize,
 }
 
 impl<'a> Told<'a> {
-    /// Whether a group was not asked for before.
+    /// Records a group name. Returns `false` if it is a duplicate.
     pub(crate) fn is_new(&mut self, name: &'a str) -> bool {
         self.names.insert(name)
     }
 
-    /// Whether no further group is told.
+    /// Returns whether the response has reached its size limit.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes > GROUPS_ANSWER_BYTES_MAX
     }
 }
 
-/// The place of a group, if this broker coordinates it.
+/// Locates a group's coordinator. Fails unless this broker is the coordinator.
 pub(crate) fn coordinator_of<R: Runtime>(core: &Core<R>, group: &str) -> Result<Place, Unready> {
     let catalog = core.catalog();
     let (partition, state) = partition_of_group(&catalog, group)?;
@@ -61,21 +61,26 @@ pub(crate) fn coordinator_of<R: Runtime>(core: &Core<R>, group: &str) -> Result<
     Ok(Place { partition, core: core.node.core_of(state) })
 }
 
-/// Asks a group's coordinator.
-pub(crate) async fn ask<R: Runtime>(core: &Rc<Core<R>>, group: &str, ask: Ask) -> Result<Answer, ErrorCode> {
-    // Offsets alone may be kept under the empty id, by consumers that are in no group.
-    let of_member = matches!(ask, Ask::Join(_) | Ask::Sync(_) | Ask::Heartbeat(_) | Ask::Leave { .. });
-    if group.is_empty() && of_member {
+/// Sends a command to the group's coordinator on its core and waits for the result.
+pub(crate) async fn ask<R: Runtime>(
+    core: &Rc<Core<R>>,
+    group: &str,
+    command: Ask,
+) -> Result<Answer, ErrorCode> {
+    // Standalone consumers may store offsets under the empty group ID, but it cannot have members.
+    let is_membership =
+        matches!(command, Ask::Join(_) | Ask::Sync(_) | Ask::Heartbeat(_) | Ask::Leave { .. });
+    if group.is_empty() && is_membership {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let Place { partition, core: at } = coordinator_of(core, group).map_err(of_unready)?;
-    let asked = core
-        .call(at, move |core| async move { core.ask_coordinator::<Coordinator>(partition, ask).await })
+    let Place { partition, core: owner } = coordinator_of(core, group).map_err(of_unready)?;
+    let result = core
+        .call(owner, move |core| async move { core.ask_coordinator::<Coordinator>(partition, command).await })
         .await;
-    asked.map_err(of_unready)
+    result.map_err(of_unready)
 }
 
-/// What a client is told when there is no coordinator to ask.
+/// Returns the error code for a coordinator that cannot serve requests.
 pub(crate) fn of_unready(unready: Unready) -> ErrorCode {
     match unready {
         Unready::Loading => ErrorCode::CoordinatorLoadInProgress,
@@ -84,7 +89,7 @@ pub(crate) fn of_unready(unready: Unready) -> ErrorCode {
     }
 }
 
-/// What a client is told when a group refuses.
+/// Returns the error code for a request that the group coordinator rejected.
 pub(crate) fn of_group(error: GroupError) -> ErrorCode {
     match error {
         GroupError::InvalidGroupId => ErrorCode::InvalidGroupId,
@@ -115,16 +120,17 @@ pub(crate) fn of_group(error: GroupError) -> ErrorCode {
     }
 }
 
-/// What each offset of a commit is answered: its verdict, or where that was left to the coordinator the next of its codes.
+/// Returns a function that yields the error code of each offset in a commit, in request order: its entry in
+/// `early_errors` or, if that is `None`, the next of the coordinator's `codes`.
 pub(crate) fn each_verdict(
-    verdicts: Vec<Option<ErrorCode>>,
+    early_errors: Vec<Option<ErrorCode>>,
     codes: Vec<ErrorCode>,
 ) -> impl FnMut() -> ErrorCode {
-    let (mut verdicts, mut codes) = (verdicts.into_iter(), codes.into_iter());
-    move || verdicts.next().flatten().unwrap_or_else(|| codes.next().expect("a code for each offset"))
+    let (mut early_errors, mut codes) = (early_errors.into_iter(), codes.into_iter());
+    move || early_errors.next().flatten().unwrap_or_else(|| codes.next().expect("one error code per offset"))
 }
 
-/// The code of a result.
+/// Converts a coordinator result to an error code.
 pub(crate) fn code(result: Result<(), GroupError>) -> ErrorCode {
     result.map_or_else(of_group, |()| ErrorCode::None)
 }

@@ -1,4 +1,4 @@
-//! Which request goes to which file.
+//! Dispatches each request to the handler for its API key, after authentication checks and throttling.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -46,13 +46,13 @@ impl<R: Runtime> Clone for Handler<R> {
     }
 }
 
-/// Whether an answer may wait for other clients.
+/// Returns whether the response to this API can be delayed until other clients act.
 fn waits_for_others(key: ApiKey) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
 impl<R: Runtime> Handler<R> {
-    /// A handler for the connections of `core`.
+    /// Creates a handler for the connections of `core`.
     #[must_use]
     pub fn new(core: Rc<Core<R>>) -> Handler<R> {
         Handler { core }
@@ -81,7 +81,7 @@ impl<R: Runtime> Handler<R> {
         if session.login.is_some() {
             gate::pass(session, header.api_key, core.monotonic())?;
         }
-        // Until it has logged in nobody knows whose limits count.
+        // Quotas depend on the principal, which is unknown until the client has authenticated.
         if session.throttle.is_needed(core) && !self.is_stranger(session) {
             Box::pin(session.throttle.begin(
                 core,
@@ -99,16 +99,19 @@ impl<R: Runtime> Handler<R> {
         if call.header.api_key == ApiKey::Fetch {
             match fetch::serve_now(&mut call)? {
                 fetch::Now::Answered => return Ok(Handled::Here),
-                fetch::Now::BelongsTo(home) => return Ok(Handled::BelongsTo(home)),
-                fetch::Now::Begun(begun) => fetch = Some(begun),
+                fetch::Now::BelongsTo(owner) => return Ok(Handled::BelongsTo(owner)),
+                fetch::Now::Begun(pending) => fetch = Some(pending),
             }
         }
         let large = frame.len() > SMALL_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
-        // What may wait is boxed, except for Produce: its state would make every connection larger.
+        // Apart from Produce, handlers that can wait are boxed, so that their state does not enlarge every
+        // connection's future.
         Box::pin(async move {
-            let _alone = if large { Some(core.large_requests.enter().await) } else { None };
+            let _exclusive = if large { Some(core.large_requests.enter().await) } else { None };
             match call.header.api_key {
-                ApiKey::Fetch => fetch::serve(call, fetch.expect("it was begun above")).await,
+                ApiKey::Fetch => {
+                    fetch::serve(call, fetch.expect("the fast path returned a pending fetch")).await
+                }
                 ApiKey::ListOffsets => list_offsets::serve(call).await,
                 ApiKey::Metadata => metadata::serve(call).await,
                 ApiKey::OffsetCommit => offset_commit::serve(call).await,
@@ -190,18 +193,20 @@ impl<R: Runtime> Service<R> for Handler<R> {
     }
 
     fn open(&self, client: Client) -> Session<R> {
-        let Client { peer, listener, moved, known } = client;
+        let Client { peer, listener, moved: migrated_at, known: identity } = client;
         let node = &self.core.node;
-        let logs_in = node.settings.security.listeners[listener].protocol.has_logins();
-        // Where clients log in, a certificate says nothing of who they are.
-        let known = known.filter(|known| known.mechanism.is_some() == logs_in);
-        let login = known.as_ref().and_then(|known| Some(Login::again(known.mechanism?, known.who.name())));
+        let uses_sasl = node.settings.security.listeners[listener].protocol.has_logins();
+        // On a SASL listener, a TLS certificate does not establish the client's identity.
+        let identity = identity.filter(|identity| identity.mechanism.is_some() == uses_sasl);
+        let login = identity
+            .as_ref()
+            .and_then(|identity| Some(Login::again(identity.mechanism?, identity.who.name())));
         Session {
             peer,
             listener,
-            home: Home::new(node.slots.take(self.core.id), moved),
-            who: Rc::new(known.map_or_else(|| Who::anonymous(peer.ip()), |known| known.who)),
-            login: logs_in.then(|| Box::new(login.unwrap_or_default())),
+            home: Home::new(node.slots.take(self.core.id), migrated_at),
+            who: Rc::new(identity.map_or_else(|| Who::anonymous(peer.ip()), |identity| identity.who)),
+            login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
             throttle: throttle::Throttle::default(),
             fetch: FetchScratch::default(),
         }
@@ -209,8 +214,8 @@ impl<R: Runtime> Service<R> for Handler<R> {
 
     fn known(&self, session: &Session<R>) -> Option<Known> {
         let mechanism = session.login.as_ref().and_then(|login| login.mechanism());
-        let is_known = session.login.is_none() || mechanism.is_some();
-        is_known.then(|| Known { who: (*session.who).clone(), mechanism })
+        let has_identity = session.login.is_none() || mechanism.is_some();
+        has_identity.then(|| Known { who: (*session.who).clone(), mechanism })
     }
 
     fn is_stranger(&self, session: &Session<R>) -> bool {
@@ -229,7 +234,7 @@ impl<R: Runtime> Service<R> for Handler<R> {
     ) -> Result<Handled, Reason> {
         let served = match session.throttle.is_timed(&self.core) {
             false => self.serve(session, frame, out).await,
-            // Boxed, as it is rare: its state would make every connection larger.
+            // Boxed so that this rare path does not enlarge every connection's future.
             true => {
                 let work = self.serve(session, frame, out);
                 let (served, busy) = Box::pin(throttle::timed(&self.core, work)).await;
@@ -237,30 +242,30 @@ impl<R: Runtime> Service<R> for Handler<R> {
                 served
             }
         };
-        let refused = match served {
+        let failure = match served {
             Ok(handled) => return Ok(handled),
-            Err(refused) => refused,
+            Err(failure) => failure,
         };
-        let reason = refused.reason();
-        if refused == Refused::Stranger {
+        let reason = failure.reason();
+        if failure == Refused::Stranger {
             self.core.audit.refused(
                 self.core.now(),
                 &session.who,
                 "refused",
-                "a request without a login, or after its end",
+                "request before authentication or after session expiry",
             );
         } else if !matches!(reason, Reason::SilentError | Reason::Login) {
             self.core.counters.requests_bad.add(1);
-            let word = |at: usize| frame.get(at..at + 2).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));
+            let read_i16 = |at: usize| frame.get(at..at + 2).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));
             if let Some(suppressed) = self.core.log_limiter.admit(self.core.monotonic()) {
-                let (peer, key, version) = (session.peer, word(0), word(2));
-                tracing::warn!(suppressed, %peer, key, version, error = %refused, "closed a connection: its request does not parse");
+                let (peer, key, version) = (session.peer, read_i16(0), read_i16(2));
+                tracing::warn!(suppressed, %peer, key, version, error = %failure, "closed connection after an invalid or unsupported request");
             }
         }
         Err(reason)
     }
 
-    fn send(&self, to: CoreId, moving: Moving<R>) {
-        self.core.mailbox.send(to, Mail::Run(Box::new(move |core| core.land(moving))));
+    fn send(&self, to: CoreId, connection: Moving<R>) {
+        self.core.mailbox.send(to, Mail::Run(Box::new(move |core| core.land(connection))));
     }
 }

@@ -10,19 +10,19 @@ use crate::metadata::Operation;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
-    let who = MemberRef {
+    let member = MemberRef {
         group: request.group_id.to_owned(),
         generation: request.generation_id,
         member: request.member_id.to_owned(),
         instance: request.group_instance_id.map(str::to_owned),
     };
-    let answered = match call.permit().group(Operation::Read, request.group_id) {
-        Ok(()) => group::ask(call.core, request.group_id, Ask::Heartbeat(who)).await,
+    let outcome = match call.permit().group(Operation::Read, request.group_id) {
+        Ok(()) => group::ask(call.core, request.group_id, Ask::Heartbeat(member)).await,
         Err(code) => Err(code),
     };
-    let error_code = match answered {
+    let error_code = match outcome {
         Ok(Answer::Heartbeat(result)) => group::code(result),
-        Ok(other) => unreachable!("a heartbeat is answered with {other:?}"),
+        Ok(other) => unreachable!("unexpected coordinator response to Heartbeat: {other:?}"),
         Err(code) => code,
     };
     call.answer(&Response { error_code, ..Response::default() });

@@ -1,9 +1,11 @@
-//! Where a reader is at home: on the core that owns the partitions it reads.
+//! Decides when to migrate a consumer's connection to the core that owns its partitions.
 //!
-//! The kernel gives a connection to any core. What it reads of others is lent by mail, and given back. A reader
-//! that keeps to the partitions of one core is handed over to it, unless too many are there; one of several
-//! cores' partitions has no better place than where it is. Producers stay too: spread over the cores they share the
-//! work of receiving and checking, and handing them over gained nothing. Measured: `engine/docs/architecture.md`.
+//! The kernel assigns a connection to an arbitrary core. Reading another core's partitions takes cross-core messages
+//! to borrow and return buffers. A consumer whose partitions are all on one core therefore migrates there, unless
+//! that core has too many connections. A consumer that reads from several cores would gain nothing and stays.
+//!
+//! Producers also stay. Spreading them over the cores balances the work of receiving and validating batches, and
+//! migrating them showed no gain in measurements.
 
 use std::time::Duration;
 
@@ -11,61 +13,62 @@ use super::fetch_footing::Footing;
 use crate::base::{CoreId, Instant};
 use crate::node::connection::slots::ConnectionSlot;
 
-/// So many fetches without a session in a row make the core of their partitions the reader's home. Who opens a session
-/// has settled.
+/// A sessionless consumer migrates after this many consecutive fetches from the same core. A consumer that opens a
+/// session has a stable assignment and migrates immediately.
 const IN_A_ROW: u8 = 16;
 
-/// A connection stays on a core for so long at least, however often it changes its ways.
+/// The minimum time between two migrations of a connection, however often its fetch pattern changes.
 const STAY: Duration = Duration::from_secs(10);
 
-/// What a connection reads, and where it is.
+/// A connection's current core and recent fetch pattern.
 #[derive(Debug)]
 pub(crate) struct Home {
     slot: ConnectionSlot,
-    /// When it came from another core.
+    /// When the connection migrated to this core.
     moved: Option<Instant>,
-    /// The core of the last fetches without a session, and how many there were.
+    /// The core that the latest sessionless fetches read from, and how many consecutive fetches did so.
     last: (CoreId, u8),
-    /// It sent what is not answered: on another core it could overtake that.
+    /// Set after a Produce with acks=0. That request may still be in flight, and after a migration later requests
+    /// could overtake it.
     stays: bool,
 }
 
 impl Home {
-    pub(crate) fn new(slot: ConnectionSlot, moved: Option<Instant>) -> Home {
-        let last = (slot.core(), 0);
-        Home { slot, moved, last, stays: false }
+    pub(crate) fn new(slot: ConnectionSlot, migrated_at: Option<Instant>) -> Home {
+        let streak = (slot.core(), 0);
+        Home { slot, moved: migrated_at, last: streak, stays: false }
     }
 
-    /// A request came that is never answered.
+    /// Pins the connection to its core, because it sent a request that has no response.
     pub(crate) fn stay(&mut self) {
         self.stays = true;
     }
 
-    /// The core that a fetch of these cores' partitions had better be served on, with all that follow it.
+    /// Records a fetch whose partitions are on `cores`. Returns the core to migrate the connection to, if any.
     pub(crate) fn of_fetch(
         &mut self,
         now: Instant,
-        footing: Footing,
+        mode: Footing,
         cores: impl Iterator<Item = CoreId>,
     ) -> Option<CoreId> {
-        let here = self.slot.core();
-        let core = match footing {
-            // The session lives here.
+        let current = self.slot.core();
+        let core = match mode {
+            // A fetch session cannot leave the core that opened it.
             Footing::GoesOn { .. } => return None,
             Footing::Opens => only(cores)?,
             Footing::Alone => {
-                let core = only(cores).unwrap_or(here);
+                let core = only(cores).unwrap_or(current);
                 self.last =
                     if core == self.last.0 { (core, self.last.1.saturating_add(1)) } else { (core, 1) };
                 (self.last.1 >= IN_A_ROW).then_some(core)?
             }
         };
-        let rested = self.moved.is_none_or(|at| now.since(at) >= STAY);
-        (core != here && rested && !self.stays && self.slot.may_change_to(core)).then_some(core)
+        let interval_elapsed = self.moved.is_none_or(|at| now.since(at) >= STAY);
+        (core != current && interval_elapsed && !self.stays && self.slot.may_change_to(core)).then_some(core)
     }
 }
 
-/// The one core among these; `None` if there are several, or none at all.
+/// Returns the only distinct core in `cores`, or `None` if there are several or none.
 fn only(mut cores: impl Iterator<Item = CoreId>) -> Option<CoreId> {
     let first = cores.next()?;
     cores.all(|core| core == first).then_some(first)
@@ -80,38 +83,38 @@ mod tests {
     const THERE: CoreId = CoreId(1);
     const AT: Instant = Instant(60_000_000_000);
 
-    fn home(moved: Option<Instant>) -> Home {
-        Home::new(ConnectionSlots::new(2).take(HERE), moved)
+    fn home(migrated_at: Option<Instant>) -> Home {
+        Home::new(ConnectionSlots::new(2).take(HERE), migrated_at)
     }
 
     #[test]
-    fn a_reader_that_opens_a_session_goes_where_all_its_partitions_are() {
-        let opens = |cores: &[CoreId]| home(None).of_fetch(AT, Footing::Opens, cores.iter().copied());
-        assert_eq!(opens(&[THERE, THERE]), Some(THERE));
-        assert_eq!(opens(&[HERE, THERE]), None);
-        assert_eq!(opens(&[HERE]), None);
-        assert_eq!(opens(&[]), None);
-        let goes_on = home(None).of_fetch(AT, Footing::GoesOn { id: 1, epoch: 1 }, [THERE].into_iter());
-        assert_eq!(goes_on, None, "its session is here");
+    fn opening_a_session_migrates_to_the_core_that_owns_all_partitions() {
+        let open_session = |cores: &[CoreId]| home(None).of_fetch(AT, Footing::Opens, cores.iter().copied());
+        assert_eq!(open_session(&[THERE, THERE]), Some(THERE));
+        assert_eq!(open_session(&[HERE, THERE]), None);
+        assert_eq!(open_session(&[HERE]), None);
+        assert_eq!(open_session(&[]), None);
+        let incremental = home(None).of_fetch(AT, Footing::GoesOn { id: 1, epoch: 1 }, [THERE].into_iter());
+        assert_eq!(incremental, None, "a session stays on its core");
     }
 
     #[test]
-    fn one_without_a_session_goes_once_it_has_kept_to_a_core() {
-        let mut home = home(None);
-        let mut alone = |core| home.of_fetch(AT, Footing::Alone, [core].into_iter());
-        assert!((1..IN_A_ROW).all(|_| alone(THERE).is_none()));
-        assert_eq!(alone(HERE), None, "it has changed its ways");
-        assert!((1..IN_A_ROW).all(|_| alone(THERE).is_none()));
-        assert_eq!(alone(THERE), Some(THERE));
+    fn sessionless_consumer_migrates_after_consecutive_fetches_from_one_core() {
+        let mut affinity = home(None);
+        let mut sessionless = |core| affinity.of_fetch(AT, Footing::Alone, [core].into_iter());
+        assert!((1..IN_A_ROW).all(|_| sessionless(THERE).is_none()));
+        assert_eq!(sessionless(HERE), None, "a fetch from another core resets the streak");
+        assert!((1..IN_A_ROW).all(|_| sessionless(THERE).is_none()));
+        assert_eq!(sessionless(THERE), Some(THERE));
     }
 
     #[test]
-    fn who_has_just_come_or_waits_for_no_answers_stays() {
-        let opens = |home: &mut Home| home.of_fetch(AT, Footing::Opens, [THERE].into_iter());
-        assert_eq!(opens(&mut home(Some(Instant(AT.0 - 1)))), None);
-        assert_eq!(opens(&mut home(Some(Instant(0)))), Some(THERE));
-        let mut silent = home(None);
-        silent.stay();
-        assert_eq!(opens(&mut silent), None);
+    fn recently_migrated_or_pinned_connection_does_not_migrate() {
+        let open_session = |affinity: &mut Home| affinity.of_fetch(AT, Footing::Opens, [THERE].into_iter());
+        assert_eq!(open_session(&mut home(Some(Instant(AT.0 - 1)))), None);
+        assert_eq!(open_session(&mut home(Some(Instant(0)))), Some(THERE));
+        let mut pinned = home(None);
+        pinned.stay();
+        assert_eq!(open_session(&mut pinned), None);
     }
 }

@@ -1,5 +1,5 @@
-//! InitProducerId (22): an id for an idempotent producer, or for one with a transactional id. Whoever had that before is fenced, and
-//! what it left open is aborted first.
+//! InitProducerId (22): assigns a producer ID and epoch. For a transactional ID, it first fences the previous
+//! producer and aborts that producer's open transaction.
 
 use wire::ErrorCode;
 use wire::init_producer_id::{Request, Response};
@@ -10,38 +10,38 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::txn::{Ask, Producer, What};
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports PRODUCER_FENCED.
 const VERSION_WITH_FENCED: i16 = 4;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    let refused = |error_code| Response { error_code, producer_epoch: -1, ..Response::default() };
+    let failed = |error_code| Response { error_code, producer_epoch: -1, ..Response::default() };
     let has_id = request.producer_id != -1;
     let response = if has_id != (request.producer_epoch != -1) {
-        refused(ErrorCode::InvalidRequest)
+        failed(ErrorCode::InvalidRequest)
     } else if let Err(code) = match request.transactional_id {
         Some(id) => call.permit().transactional_id(Operation::Write, id),
         None => call.permit().idempotent_write(),
     } {
-        refused(code)
+        failed(code)
     } else if let Some(id) = request.transactional_id {
         let known = has_id.then_some(Producer { id: request.producer_id, epoch: request.producer_epoch });
-        let what = What::Begin { timeout_ms: request.transaction_timeout_ms, known, fresh: None };
-        match call.core.transact(Ask { transactional_id: id.to_owned(), what }).await {
+        let operation = What::Begin { timeout_ms: request.transaction_timeout_ms, known, fresh: None };
+        match call.core.transact(Ask { transactional_id: id.to_owned(), what: operation }).await {
             Ok(Producer { id: producer_id, epoch: producer_epoch }) => {
                 Response { producer_id, producer_epoch, ..Response::default() }
             }
             Err(refusal) => {
-                refused(transaction::known(transaction::of_refusal(&refusal), version, VERSION_WITH_FENCED))
+                failed(transaction::known(transaction::of_refusal(&refusal), version, VERSION_WITH_FENCED))
             }
         }
     } else {
-        // Whatever id it says it has: without a transactional id nothing tells that it is the client's own,
-        // and some send 0 for none.
+        // Ignore the producer ID in the request. Without a transactional ID there is no proof that it belongs to this
+        // client, and some clients send 0 to mean none.
         match call.core.producer_id().await {
             Ok(producer_id) => Response { producer_id, producer_epoch: 0, ..Response::default() },
-            Err(error) => refused(errors::of_control(&error).0),
+            Err(error) => failed(errors::of_control(&error).0),
         }
     };
     call.answer(&response);

@@ -1,4 +1,4 @@
-//! The topics that the broker writes itself, created on first need.
+//! Creates the broker's internal topics on first use.
 
 use std::rc::Rc;
 
@@ -12,38 +12,40 @@ use crate::node::control::ControlError;
 use crate::node::core::Core;
 use crate::node::requested_change::ChangeTimeout;
 
-/// Creates an internal topic unless it exists, as Kafka does when a coordinator is first looked for.
-/// A coordinator's is compacted, so that nothing is deleted by age or size. A new cluster waits for the brokers that its settings name, so that
-/// nothing is coordinated on one of them alone.
+/// Creates an internal topic if it does not exist, as Kafka does on the first coordinator lookup.
+///
+/// Coordinator topics are compacted, so retention never deletes their state. In a new cluster, creation fails until
+/// enough of the configured brokers have registered, so that the state does not end up on a single broker.
 pub(crate) async fn create_unless_there<R: Runtime>(core: &Rc<Core<R>>, name: &str) -> Result<(), ErrorCode> {
     if core.catalog().topic(name).is_some() {
         return Ok(());
     }
     let topic = {
         let catalog = core.catalog();
-        let (wanted, topic) = wanted(&catalog, name);
+        let (replication, topic) = wanted(&catalog, name);
         let context = Context { image: catalog.image(), settings: catalog.broker(), cores: core.node.cores };
-        let named = catalog.broker().peers.as_ref().map_or(1, |peers| peers.voters.len());
-        if catalog.image().brokers().len() < usize::try_from(wanted).unwrap_or(1).min(named) {
+        let configured_voters = catalog.broker().peers.as_ref().map_or(1, |peers| peers.voters.len());
+        if catalog.image().brokers().len() < usize::try_from(replication).unwrap_or(1).min(configured_voters)
+        {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        CreateTopic { replication_factor: context.internal_replication(wanted), ..topic }
+        CreateTopic { replication_factor: context.internal_replication(replication), ..topic }
     };
     match create(core, vec![topic], false, ChangeTimeout::AUTO_CREATE).await {
         Ok(replies) => {
             for refused in replies.into_iter().filter_map(Result::err) {
-                tracing::debug!(name, %refused, "an internal topic was not created");
+                tracing::debug!(name, %refused, "failed to create internal topic");
             }
         }
-        // The log has said it, once.
+        // The loss of the data directory has already been logged once.
         Err(ControlError::Lost(_)) => {}
-        Err(error) => tracing::error!(name, %error, "an internal topic was not created"),
+        Err(error) => tracing::error!(name, %error, "failed to create internal topic"),
     }
-    // Somebody else may have been first.
+    // Even if this attempt failed, a concurrent request may have created the topic.
     if core.catalog().topic(name).is_some() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
 }
 
-/// As the settings want it, and with how many replicas.
+/// Returns the configured replication factor and the definition of an internal topic.
 fn wanted(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
     let (groups, transactions) = (&catalog.broker().groups, &catalog.broker().transactions);
     let config = |name: &str, value: String| (name.to_owned(), Some(value));
@@ -54,7 +56,7 @@ fn wanted(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
     let (partitions, replicas, segment_bytes) = match name {
         TRANSACTIONS_TOPIC => {
             configs.push(config("min.insync.replicas", transactions.state_min_isr.to_string()));
-            // Who lost what it decided would decide again, and otherwise.
+            // A coordinator that lost a commit or abort decision could later make the opposite one.
             configs.push(config("unclean.leader.election.enable", false.to_string()));
             let settings = transactions;
             (settings.state_partitions, settings.state_replication, settings.state_segment_bytes)
@@ -62,7 +64,7 @@ fn wanted(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
         OFFSETS_TOPIC => {
             (groups.offsets_partitions, groups.offsets_replication, groups.offsets_segment_bytes)
         }
-        // The audit log's, whose records have no keys.
+        // The audit topic cannot be compacted, because its records have no keys.
         _ => {
             let configs = vec![config("cleanup.policy", "delete".to_owned())];
             return (

@@ -20,7 +20,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Refused::above(ITEMS_PER_REQUEST_MAX, request.protocols.len())?;
     let member = request.member_id.to_owned();
     let session = millis(request.session_timeout_ms);
-    let ask = JoinAsk {
+    let command = JoinAsk {
         who: MemberRef {
             group: request.group_id.to_owned(),
             generation: -1,
@@ -31,7 +31,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         client_id: call.header.client_id.take().unwrap_or_default().into_owned(),
         client_host: call.client_host(),
         session,
-        // Version 0 knows one time-out for both.
+        // Version 0 has no rebalance timeout and uses the session timeout instead.
         rebalance: if version == 0 { session } else { millis(request.rebalance_timeout_ms) },
         protocol_type: request.protocol_type.to_owned(),
         protocols: request
@@ -42,14 +42,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         known_id_required: version >= 4,
         may_skip_assignment: version >= 9,
     };
-    let may = call.permit().group(Operation::Read, request.group_id);
-    let answered = match may {
-        Ok(()) => group::ask(call.core, request.group_id, Ask::Join(ask)).await,
+    let authorized = call.permit().group(Operation::Read, request.group_id);
+    let outcome = match authorized {
+        Ok(()) => group::ask(call.core, request.group_id, Ask::Join(command)).await,
         Err(code) => Err(code),
     };
-    let joined = match answered {
-        Ok(Answer::Join(answer)) => answer.map_err(|(error, member)| (group::of_group(error), member)),
-        Ok(other) => unreachable!("a join is answered with {other:?}"),
+    let joined = match outcome {
+        Ok(Answer::Join(result)) => result.map_err(|(error, member)| (group::of_group(error), member)),
+        Ok(other) => unreachable!("unexpected coordinator response to JoinGroup: {other:?}"),
         Err(code) => Err((code, member)),
     };
     let no_protocol = if version >= 7 { None } else { Some(Cow::Borrowed("")) };

@@ -25,19 +25,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         };
         request.members.iter().map(leaver).collect()
     };
-    let ask = Ask::Leave { group: request.group_id.to_owned(), members };
-    let answered = match call.permit().group(Operation::Read, request.group_id) {
-        Ok(()) => group::ask(call.core, request.group_id, ask).await,
+    let command = Ask::Leave { group: request.group_id.to_owned(), members };
+    let outcome = match call.permit().group(Operation::Read, request.group_id) {
+        Ok(()) => group::ask(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
-    let left = match answered {
-        Ok(Answer::Leave(answer)) => answer.map_err(group::of_group),
-        Ok(other) => unreachable!("a leave is answered with {other:?}"),
+    let left = match outcome {
+        Ok(Answer::Leave(result)) => result.map_err(group::of_group),
+        Ok(other) => unreachable!("unexpected coordinator response to LeaveGroup: {other:?}"),
         Err(code) => Err(code),
     };
     let response = match left {
         Err(error_code) => Response { error_code, ..Response::default() },
-        // One member, one error: that of the whole.
+        // These versions carry a single member, whose result is the top-level error code.
         Ok(left) if version <= 2 => {
             let error_code = left.first().map_or(ErrorCode::None, |l| group::code(l.result));
             Response { error_code, ..Response::default() }

@@ -1,5 +1,5 @@
-//! ListConfigResources (74): what has settings. Up to version 0 that was only asked of metrics
-//! subscriptions, of which there are none.
+//! ListConfigResources (74): lists the resources that have settings. Version 0 lists only client metrics
+//! subscriptions, of which Ringlog has none.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use super::call::{Call, Refused};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 
-/// Every type that version 1 may ask for.
+/// The resource types that version 1 accepts.
 const KNOWN: [i8; 5] =
     [RESOURCE_TOPIC, RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP];
 
@@ -24,13 +24,13 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         call.answer(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    let known: &[i8] = if version == 0 { &[RESOURCE_CLIENT_METRICS] } else { &KNOWN };
-    if request.resource_types.iter().any(|t| !known.contains(t)) {
+    let supported: &[i8] = if version == 0 { &[RESOURCE_CLIENT_METRICS] } else { &KNOWN };
+    if request.resource_types.iter().any(|t| !supported.contains(t)) {
         call.answer(&Response { error_code: ErrorCode::UnsupportedVersion, ..Response::default() });
         return Ok(());
     }
-    let wanted = |t: i8| {
-        known.contains(&t) && (request.resource_types.is_empty() || request.resource_types.contains(&t))
+    let is_requested = |t: i8| {
+        supported.contains(&t) && (request.resource_types.is_empty() || request.resource_types.contains(&t))
     };
     let catalog = call.core.catalog();
     let mut config_resources = Vec::new();
@@ -39,13 +39,13 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         config_resources.extend(names.into_iter().map(resource));
     };
     // There are no metrics subscriptions.
-    if wanted(RESOURCE_GROUP) {
+    if is_requested(RESOURCE_GROUP) {
         list(RESOURCE_GROUP, catalog.image().group_configs().keys().cloned().collect());
     }
-    for resource_type in [RESOURCE_BROKER_LOGGER, RESOURCE_BROKER].into_iter().filter(|&t| wanted(t)) {
+    for resource_type in [RESOURCE_BROKER_LOGGER, RESOURCE_BROKER].into_iter().filter(|&t| is_requested(t)) {
         list(resource_type, catalog.image().brokers().map(|(id, _)| id.0.to_string()).collect());
     }
-    if wanted(RESOURCE_TOPIC) {
+    if is_requested(RESOURCE_TOPIC) {
         list(RESOURCE_TOPIC, catalog.image().topics().map(|t| t.name.clone()).collect());
     }
     call.answer(&Response { config_resources, ..Response::default() });

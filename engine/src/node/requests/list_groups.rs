@@ -13,10 +13,10 @@ use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     let (mut groups, permit) = (Vec::new(), call.permit());
-    let sees_all = permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+    let can_describe_all = permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     let mut error_code = ErrorCode::None;
-    let wanted = |filter: &[&str], word: &str| {
-        filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(word))
+    let matches_filter = |filter: &[&str], value: &str| {
+        filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(value))
     };
     for core in 0..call.core.node.cores {
         let (list, loading) = call.core.call(CoreId(core), |core| async move { core.group_list() }).await;
@@ -24,9 +24,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             error_code = ErrorCode::CoordinatorLoadInProgress;
         }
         for listed in list {
-            if !wanted(&request.states_filter, listed.state)
-                || !wanted(&request.types_filter, listed.group_type)
-                || !(sees_all || permit.sees(Operation::Describe, ResourceType::Group, &listed.group))
+            if !matches_filter(&request.states_filter, listed.state)
+                || !matches_filter(&request.types_filter, listed.group_type)
+                || !(can_describe_all || permit.sees(Operation::Describe, ResourceType::Group, &listed.group))
             {
                 continue;
             }

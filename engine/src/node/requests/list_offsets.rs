@@ -1,4 +1,5 @@
-//! ListOffsets (2): the ends of a log, its largest timestamp, the first record at or after a time.
+//! ListOffsets (2): finds the earliest or latest offset, the record with the largest timestamp, or the first record
+//! at or after a timestamp.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -27,22 +28,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     let catalog = call.core.catalog();
     let (committed, permit) = (request.isolation_level == 1, call.permit());
-    let named = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
-    let repeated = named::repeated(named);
+    let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
+    let repeated = named::repeated(listed);
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut pace = Pace::begin(call.core);
+    let mut pacer = Pace::begin(call.core);
     for topic in &request.topics {
-        let refused = permit.topic(Operation::Describe, topic.name).err();
+        let denied = permit.topic(Operation::Describe, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
-            partitions.push(if repeated.contains(&(topic.name, asked.partition_index)) {
-                failed(asked.partition_index, ErrorCode::InvalidRequest)
-            } else if let Some(code) = refused {
-                failed(asked.partition_index, code)
+        for requested in &topic.partitions {
+            partitions.push(if repeated.contains(&(topic.name, requested.partition_index)) {
+                failed(requested.partition_index, ErrorCode::InvalidRequest)
+            } else if let Some(code) = denied {
+                failed(requested.partition_index, code)
             } else {
-                offset(call.core, &catalog, version, topic, asked, committed).await
+                offset(call.core, &catalog, version, topic, requested, committed).await
             });
-            pace.step().await;
+            pacer.step().await;
         }
         topics.push(TopicResponse { name: Cow::Borrowed(topic.name), partitions });
     }
@@ -59,10 +60,10 @@ async fn offset<R: Runtime>(
     catalog: &Catalog,
     version: i16,
     topic: &Topic<'_>,
-    asked: &Partition,
+    requested: &Partition,
     committed: bool,
 ) -> PartitionResponse {
-    let index = asked.partition_index;
+    let index = requested.partition_index;
     let failed = |error_code| failed(index, error_code);
     let entry = catalog.topic(topic.name);
     let found = entry.and_then(|e| Some((e, e.topic.partitions.get(usize::try_from(index).ok()?)?)));
@@ -70,16 +71,16 @@ async fn offset<R: Runtime>(
     if state.leader != Some(core.node.id) {
         return failed(ErrorCode::NotLeaderOrFollower);
     }
-    if let Some(code) = check_epoch(asked.current_leader_epoch, state.leader_epoch.0) {
+    if let Some(code) = check_epoch(requested.current_leader_epoch, state.leader_epoch.0) {
         return failed(code);
     }
-    if !is_known(asked.timestamp, version) {
+    if !is_known(requested.timestamp, version) {
         return failed(ErrorCode::UnsupportedVersion);
     }
     let key = PartitionKey { topic: entry.topic.id, index };
-    let time = asked.timestamp;
-    let look = move |core: Rc<Core<R>>| async move { look_up(&core, key, time, committed).await };
-    match core.call(core.node.core_of(state), look).await {
+    let time = requested.timestamp;
+    let lookup = move |core: Rc<Core<R>>| async move { look_up(&core, key, time, committed).await };
+    match core.call(core.node.core_of(state), lookup).await {
         Ok(Some(found)) => PartitionResponse {
             partition_index: index,
             timestamp: found.timestamp,
@@ -92,7 +93,7 @@ async fn offset<R: Runtime>(
     }
 }
 
-/// Whether a timestamp is one, or a special value of that version.
+/// Returns whether `timestamp` is a real timestamp or a special value that this version supports.
 fn is_known(timestamp: i64, version: i16) -> bool {
     match timestamp {
         LATEST | EARLIEST => true,
@@ -122,9 +123,8 @@ async fn look_up<R: Runtime>(
             let leader_epoch = core.shard.epoch_at(key, bounds.log_start).unwrap_or(bounds.leader_epoch);
             Ok(Some(TimedOffset { offset: bounds.log_start, timestamp: -1, leader_epoch }))
         }
-        // Nothing is tiered, and nothing waits to be.
+        // There is no tiered storage, so no offset is uploaded or pending upload.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(None),
-        // A reader could not get there yet.
         time => {
             let found = match time {
                 MAX_TIMESTAMP => core.shard.max_timestamp(key).await?,
@@ -137,6 +137,7 @@ async fn look_up<R: Runtime>(
                     return Err(FetchError::Repairing(range));
                 }
             }
+            // A `read_committed` consumer cannot yet read at or beyond the last stable offset.
             Ok(found.filter(|found| !committed || found.offset < bounds.last_stable))
         }
     }

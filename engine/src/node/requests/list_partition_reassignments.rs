@@ -1,5 +1,5 @@
-//! ListPartitionReassignments (46): partitions whose replicas are on their way to other brokers; through the listener that shows
-//! cores, those on their way to another core.
+//! ListPartitionReassignments (46): lists the reassignments in progress. On the core-direct listener, it lists
+//! partition moves between cores instead.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,16 +21,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Ok(());
     }
     let view = call.view();
-    let asked = request.topics.as_deref().map(|topics| {
-        let named = topics.iter().flat_map(|t| t.partition_indexes.iter().map(|index| (t.name, *index)));
-        named.collect::<BTreeSet<(&str, i32)>>()
+    let requested = request.topics.as_deref().map(|topics| {
+        let listed = topics.iter().flat_map(|t| t.partition_indexes.iter().map(|index| (t.name, *index)));
+        listed.collect::<BTreeSet<(&str, i32)>>()
     });
-    let is_asked = |name: &str, index| asked.as_ref().is_none_or(|asked| asked.contains(&(name, index)));
+    let is_requested =
+        |name: &str, index| requested.as_ref().is_none_or(|requested| requested.contains(&(name, index)));
     let catalog = call.core.catalog();
     let mut topics: BTreeMap<&str, Vec<OngoingPartition>> = BTreeMap::new();
     for topic in catalog.image().topics().filter(|_| !view.shows_cores()) {
         for (key, state) in topic.keyed().filter(|(_, state)| state.reassignment.is_some()) {
-            if is_asked(&topic.name, key.index) {
+            if is_requested(&topic.name, key.index) {
                 topics.entry(&topic.name).or_default().push(OngoingPartition {
                     partition_index: key.index,
                     replicas: view.replicas(state, &state.replicas),
@@ -45,7 +46,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         for (key, to) in call.core.call(from, |core| async move { core.moves() }).await {
             let Some(entry) = catalog.topic_by_id(key.topic) else { continue };
             let name = entry.topic.name.as_str();
-            if from == to || !is_asked(name, key.index) {
+            if from == to || !is_requested(name, key.index) {
                 continue;
             }
             topics.entry(name).or_default().push(OngoingPartition {

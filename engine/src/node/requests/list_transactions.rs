@@ -1,4 +1,4 @@
-//! ListTransactions (66): the transactional ids that this broker coordinates.
+//! ListTransactions (66): lists the transactional IDs that this broker coordinates.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,18 +14,18 @@ use crate::metadata::{Operation, ResourceType};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::txn::{State, Transaction};
 
-/// What the automaton of a pattern takes at most, bytes: its time is bounded by that and an id's length.
+/// The size limit of a compiled ID pattern, in bytes. Together with the ID's length, it bounds the matching time.
 const PATTERN_BYTES_MAX: usize = 32 << 10;
 
-/// What a request asks for.
+/// The filters of one request.
 #[derive(Clone)]
 struct Filter {
-    /// Empty: all.
+    /// The valid states in the request's state filter.
     states: BTreeSet<State>,
-    /// It names states, if only such that do not exist.
+    /// Whether the request has a state filter, even one that contains only unknown states.
     is_by_state: bool,
     producers: BTreeSet<i64>,
-    /// Those that began before, ms since the epoch.
+    /// Matches transactions that started before this time, in milliseconds since the Unix epoch.
     started_before_ms: Option<i64>,
     pattern: Option<Regex>,
 }
@@ -47,9 +47,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.state_filters.iter().copied().filter(|state| State::named(state).is_none()).collect();
     let now_ms = call.core.now().wall.0;
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let whole =
+    let compile_anchored =
         |pattern: &str| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
-    let Ok(pattern) = pattern.map(whole).transpose() else {
+    let Ok(pattern) = pattern.map(compile_anchored).transpose() else {
         let error_code = ErrorCode::InvalidRegularExpression;
         call.answer(&Response { error_code, ..Response::default() });
         return Ok(());
@@ -65,10 +65,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let (mut error_code, mut transaction_states) = (ErrorCode::None, Vec::new());
     for core in 0..call.core.node.cores {
         let filter = filter.clone();
-        let look = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
+        let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
             core.transaction_list(|id, transaction| filter.passes(id, transaction))
         };
-        let (list, is_loading) = call.core.call(CoreId(core), look).await;
+        let (list, is_loading) = call.core.call(CoreId(core), lookup).await;
         if is_loading {
             error_code = ErrorCode::CoordinatorLoadInProgress;
         }

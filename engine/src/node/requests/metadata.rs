@@ -1,4 +1,4 @@
-//! Metadata (3): brokers, topics, leaders. Names of topics that do not exist may create them.
+//! Metadata (3): returns brokers, topics and partition leaders, and auto-creates missing topics if allowed.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -20,10 +20,10 @@ use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::requested_change::ChangeTimeout;
 use crate::node::view::View;
 
-/// The first version in which topics may be asked for by id.
+/// The first version that can identify topics by ID.
 const VERSION_WITH_IDS: i16 = 12;
 
-/// How a topic is asked for.
+/// A requested topic, identified by name or by ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Asked<'a> {
     Name(&'a str),
@@ -33,42 +33,44 @@ enum Asked<'a> {
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    let named = match &request.topics {
+    let listed = match &request.topics {
         Some(topics) if version == 0 && topics.is_empty() => None,
         Some(topics) => Some(topics.as_slice()),
         None => None,
     };
-    Refused::above(ITEMS_PER_REQUEST_MAX, named.map_or(0, <[_]>::len))?;
-    let is_early = version < VERSION_WITH_IDS
-        && named.is_some_and(|n| n.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()));
-    let asked = named.map(asked);
-    if let Some(asked) = asked.as_ref().filter(|_| !is_early) {
-        create_missing(&call, &request, asked).await;
+    Refused::above(ITEMS_PER_REQUEST_MAX, listed.map_or(0, <[_]>::len))?;
+    let has_unsupported_ids = version < VERSION_WITH_IDS
+        && listed.is_some_and(|n| n.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()));
+    let requested = listed.map(asked);
+    if let Some(requested) = requested.as_ref().filter(|_| !has_unsupported_ids) {
+        create_missing(&call, &request, requested).await;
     }
     let catalog = call.core.catalog();
     let view = call.view();
-    let desk = Desk {
+    let describer = Desk {
         catalog: &catalog,
         view,
         permit: call.permit(),
         tells_operations: request.include_topic_authorized_operations,
         may_create: request.allow_auto_topic_creation && catalog.broker().auto_create_topics,
     };
-    let topics = match (named, asked) {
-        (Some(named), _) if is_early => named.iter().map(too_early).collect(),
-        (_, Some(asked)) => {
-            let (mut told, mut pace) = (Vec::with_capacity(asked.len()), Pace::begin(call.core));
-            for asked in asked {
-                told.push(desk.look_up(asked));
-                pace.step().await;
+    let topics = match (listed, requested) {
+        (Some(listed), _) if has_unsupported_ids => listed.iter().map(too_early).collect(),
+        (_, Some(requested)) => {
+            let (mut described, mut pacer) = (Vec::with_capacity(requested.len()), Pace::begin(call.core));
+            for requested in requested {
+                described.push(describer.look_up(requested));
+                pacer.step().await;
             }
-            told
+            described
         }
         (_, None) => {
             let mut all: Vec<&Rc<TopicEntry>> = catalog.topics().collect();
             all.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
-            all.retain(|entry| desk.permit.sees(Operation::Describe, ResourceType::Topic, &entry.topic.name));
-            all.into_iter().map(|entry| desk.found(entry)).collect()
+            all.retain(|entry| {
+                describer.permit.sees(Operation::Describe, ResourceType::Topic, &entry.topic.name)
+            });
+            all.into_iter().map(|entry| describer.found(entry)).collect()
         }
     };
     let response = Response {
@@ -87,7 +89,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         topics,
         cluster_authorized_operations: operations::told(
             request.include_cluster_authorized_operations,
-            operations::of_cluster(&desk.permit),
+            operations::of_cluster(&describer.permit),
         ),
         ..Response::default()
     };
@@ -95,37 +97,37 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// What a request asks for: each topic once, as Kafka does, for a small request that names a large topic often
-/// would be answered with gigabytes. If one is asked for by its id, names do not count.
-fn asked<'a>(named: &[RequestTopic<'a>]) -> Vec<Asked<'a>> {
-    let by_id = named.iter().any(|t| !t.topic_id.is_nil());
+/// Returns the requested topics without duplicates, as Kafka does. Otherwise a small request that repeats a large
+/// topic could produce a response of gigabytes. If any topic is requested by ID, those requested by name are ignored.
+fn asked<'a>(listed: &[RequestTopic<'a>]) -> Vec<Asked<'a>> {
+    let by_id = listed.iter().any(|t| !t.topic_id.is_nil());
     let mut seen = BTreeSet::new();
-    let asked = named.iter().filter(|t| !by_id || !t.topic_id.is_nil()).map(|t| match t.name {
+    let requested = listed.iter().filter(|t| !by_id || !t.topic_id.is_nil()).map(|t| match t.name {
         _ if by_id => Asked::Id(TopicId(t.topic_id)),
-        // Neither an id nor a name: no topic is called that.
+        // An entry with neither an ID nor a name gets the empty name, which matches no topic.
         name => Asked::Name(name.unwrap_or_default()),
     });
-    asked.filter(|&a| seen.insert(a)).collect()
+    requested.filter(|&a| seen.insert(a)).collect()
 }
 
-/// Creates what may be created of the topics that are asked for by name and not there. What cannot be
-/// is answered like any other topic that does not exist.
-async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, asked: &[Asked<'_>]) {
+/// Auto-creates missing topics that are requested by name, where allowed. A topic that cannot be created is reported
+/// like any other unknown topic.
+async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, requested: &[Asked<'_>]) {
     let (core, permit) = (call.core, call.permit());
     let catalog = core.catalog();
     if !request.allow_auto_topic_creation || !catalog.broker().auto_create_topics {
         return;
     }
     let mut missing: Vec<CreateTopic> = Vec::new();
-    for asked in asked {
-        let &Asked::Name(name) = asked else { break };
-        let wanted = !INTERNAL_TOPICS.contains(&name)
+    for requested in requested {
+        let &Asked::Name(name) = requested else { break };
+        let should_create = !INTERNAL_TOPICS.contains(&name)
             && catalog.topic(name).is_none()
             && check_topic_name(name).is_ok()
             && missing.len() < TOPICS_PER_REQUEST_MAX
             && !missing.iter().any(|m| m.name == name)
             && may_create(&permit, name);
-        if wanted {
+        if should_create {
             missing.push(CreateTopic::with_defaults(name));
         }
     }
@@ -140,7 +142,7 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, a
                 names.iter().zip(&replies).filter(|(_, reply)| reply.is_ok()).map(|(name, _)| name),
             );
             for refused in replies.into_iter().filter_map(Result::err) {
-                tracing::debug!(%refused, "a topic was not created on first use");
+                tracing::debug!(%refused, "failed to auto-create topic");
             }
         }
         Err(error) => {
@@ -149,53 +151,53 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, a
     }
 }
 
-/// Whether a topic of this name may come to be because somebody asked for it.
+/// Returns whether the client is authorized to auto-create this topic.
 fn may_create(permit: &Permit, name: &str) -> bool {
     permit.sees(Operation::Describe, ResourceType::Topic, name)
         && (permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
             || permit.topic(Operation::Create, name).is_ok())
 }
 
-/// What topics are told from.
+/// Builds the topic entries of one response.
 struct Desk<'a> {
     catalog: &'a Catalog,
     view: View<'a>,
     permit: Permit,
     tells_operations: bool,
-    /// Topics that are not there would have been created.
+    /// Whether both the request and the broker allow auto-creation.
     may_create: bool,
 }
 
 impl Desk<'_> {
     fn operations(&self, name: &str) -> i32 {
-        let may = || self.permit.operations(operations::TOPIC, ResourceType::Topic, name);
-        if self.tells_operations { may() } else { operations::told(false, 0) }
+        let authorized = || self.permit.operations(operations::TOPIC, ResourceType::Topic, name);
+        if self.tells_operations { authorized() } else { operations::told(false, 0) }
     }
 
     fn found(&self, entry: &TopicEntry) -> Topic<'static> {
         found(self.catalog, entry, self.view, self.operations(&entry.topic.name))
     }
 
-    fn look_up(&self, asked: Asked<'_>) -> Topic<'static> {
-        let entry = match asked {
+    fn look_up(&self, requested: Asked<'_>) -> Topic<'static> {
+        let entry = match requested {
             Asked::Name(name) => self.catalog.topic(name),
             Asked::Id(id) => self.catalog.topic_by_id(id),
         };
-        let name = match asked {
+        let name = match requested {
             Asked::Name(name) => Some(name),
             Asked::Id(_) => entry.map(|entry| entry.topic.name.as_str()),
         };
-        let refused = name.and_then(|name| self.permit.topic(Operation::Describe, name).err());
+        let denied = name.and_then(|name| self.permit.topic(Operation::Describe, name).err());
         let is_uncreated = entry.is_none() && self.may_create && !self.permit.is_free();
-        let refused = refused.or_else(|| {
+        let denied = denied.or_else(|| {
             let name = name.filter(|name| is_uncreated && !may_create(&self.permit, name));
             name.map(|_| ErrorCode::TopicAuthorizationFailed)
         });
-        match (refused, asked) {
-            (None, _) => look_up(entry.map(|entry| self.found(entry)), asked, || {
+        match (denied, requested) {
+            (None, _) => look_up(entry.map(|entry| self.found(entry)), requested, || {
                 self.operations(name.unwrap_or_default())
             }),
-            // Neither the name of an id nor the id of a name is told.
+            // Echo only what the client supplied, so that it cannot map IDs to names or names to IDs.
             (Some(error_code), Asked::Name(name)) => {
                 Topic { error_code, name: Some(Cow::Owned(name.to_owned())), ..Topic::default() }
             }
@@ -206,8 +208,12 @@ impl Desk<'_> {
     }
 }
 
-fn look_up(found: Option<Topic<'static>>, asked: Asked<'_>, operations: impl Fn() -> i32) -> Topic<'static> {
-    match (found, asked) {
+fn look_up(
+    found: Option<Topic<'static>>,
+    requested: Asked<'_>,
+    operations: impl Fn() -> i32,
+) -> Topic<'static> {
+    match (found, requested) {
         (Some(found), _) => found,
         (None, Asked::Name(name)) => Topic {
             error_code: match check_topic_name(name) {
@@ -224,12 +230,12 @@ fn look_up(found: Option<Topic<'static>>, asked: Asked<'_>, operations: impl Fn(
     }
 }
 
-/// What a topic is answered if one of the request is asked for by its id, in a version that cannot.
-fn too_early(asked: &RequestTopic<'_>) -> Topic<'static> {
+/// Builds the error that every topic gets when a request uses topic IDs in a version that does not support them.
+fn too_early(requested: &RequestTopic<'_>) -> Topic<'static> {
     Topic {
         error_code: ErrorCode::InvalidRequest,
-        name: Some(Cow::Owned(asked.name.unwrap_or_default().to_owned())),
-        topic_id: asked.topic_id,
+        name: Some(Cow::Owned(requested.name.unwrap_or_default().to_owned())),
+        topic_id: requested.topic_id,
         ..Topic::default()
     }
 }

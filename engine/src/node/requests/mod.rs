@@ -1,27 +1,33 @@
-//! Kafka's API, one file per key: decode, route, await, encode.
+//! Kafka request handlers, one file per API key. A handler decodes its request, routes the work to the owning core,
+//! awaits the result and encodes the response.
 //!
-//! | file | decides |
+//! | File | Responsibility |
 //! |---|---|
-//! | `handler`, `served` | which request goes to which file; what ApiVersions names |
-//! | `call` | one request, where its answer goes, and why it may close its connection |
-//! | `produce`, `produce_check`, `produce_remote`, `produce_told` | the hot path in; what a batch must pass; the part of it that other cores do; what the answer says of it |
-//! | `produce_refused` | the answer to one that is too large to be received |
-//! | `fetch`, `fetch_plan`, `fetch_session`, `fetch_footing`, `fetch_reader`, `fetch_answer` | the hot path out: whether it waits, what it reads, from which replica, what it is told |
-//! | `errors` | the engine's refusals as Kafka's codes |
-//! | `group`, `transaction` | what the group APIs share, and those of transactions |
-//! | `internal_topics` | the topics that the broker writes itself, created on first need |
-//! | `home` | the core that a reader belongs to |
-//! | `named` | the partitions that a request names |
-//! | `operations` | what there is to do with a topic, a group, the cluster |
-//! | `gate`, `permit`, `throttle` | who is heard at all; what a client may do; how long it rests that took too much |
-//! | `raft_voters` | what the APIs share that have others vote on the metadata |
-//! | `acl`, `quota_entity`, `delegation` | what the APIs of ACLs share, those of quotas, and those of delegation tokens |
-//! | `config_resource` | what the config APIs share |
-//! | the rest | one file per API |
+//! | `handler`, `served` | dispatch by API key; the list of supported APIs |
+//! | `call` | the request context, connection state, and errors that close a connection |
+//! | `produce`, `produce_check` | the produce path; batch validation and recompression |
+//! | `produce_remote`, `produce_response` | appends on other cores; response timestamps and latency stages |
+//! | `produce_oversized` | the response to a Produce request that is too large to receive |
+//! | `fetch`, `fetch_plan`, `fetch_response` | the fetch path; its partitions and byte budget; response encoding |
+//! | `fetch_session`, `fetch_session_mode` | fetch sessions |
+//! | `fetch_reader` | rack-aware replica selection |
+//! | `affinity` | migrating a consumer's connection to the core that owns its partitions |
+//! | `auth_gate`, `permit`, `throttle` | enforcing authentication, authorization and quotas |
+//! | `errors` | mapping engine errors to Kafka error codes |
+//! | `internal_topics` | creating internal topics on first use |
+//! | `partition_lookup` | resolving the partitions in a request |
+//! | `operations` | the authorized-operations bit fields |
+//! | `group`, `transaction`, `config_resource` | code shared by the group, transaction and config APIs |
+//! | `acl`, `quota_entity`, `delegation`, `raft_voters` | code shared by the ACL, quota, token and voter APIs |
+//! | all other files | one API each |
 //!
-//! Invariants: a handler asks `permit` before it looks at what a request names; Produce appends in arrival order before the next request is looked at; an answer to acks
-//! 1 or all leaves after its tickets are durable; acks 0 is never answered, and closes on an error; a
-//! Produce is never answered with UNKNOWN_SERVER_ERROR, which clients take for the loss of a sequence.
+//! Invariants:
+//!
+//! - A handler authorizes a resource through `permit` before accessing it.
+//! - Produce appends batches in arrival order, before the connection's next request is processed.
+//! - The response to acks=1 or acks=all is sent only after the request's journal tickets are durable.
+//! - A Produce with acks=0 gets no response. If it fails, the connection is closed.
+//! - Produce never returns UNKNOWN_SERVER_ERROR, which clients treat as a lost sequence number.
 
 mod acl;
 pub(crate) mod add_offsets_to_txn;

@@ -1,4 +1,4 @@
-//! The partitions that a request names.
+//! Resolves the partitions in a request by topic name and index.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::metadata::Partition;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
-/// Finds a partition, whoever leads it; UNKNOWN_TOPIC_OR_PARTITION if there is none.
+/// Finds a partition regardless of its leader. Returns UNKNOWN_TOPIC_OR_PARTITION if it does not exist.
 pub(crate) fn find<'a>(
     catalog: &'a Catalog,
     topic: &str,
@@ -22,7 +22,7 @@ pub(crate) fn find<'a>(
     Ok((PartitionKey { topic: entry.topic.id, index }, state))
 }
 
-/// Finds a partition that this node leads; NOT_LEADER_OR_FOLLOWER if another does.
+/// Finds a partition that this broker leads. Returns NOT_LEADER_OR_FOLLOWER if this broker is not the leader.
 pub(crate) fn find_led<'a, R: Runtime>(
     core: &Core<R>,
     catalog: &'a Catalog,
@@ -33,8 +33,8 @@ pub(crate) fn find_led<'a, R: Runtime>(
     if found.1.leader == Some(core.node.id) { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
-/// Partitions that a request names more than once.
-pub(crate) fn repeated<'a>(named: impl Iterator<Item = (&'a str, i32)>) -> BTreeSet<(&'a str, i32)> {
+/// Returns the partitions that appear more than once.
+pub(crate) fn repeated<'a>(partitions: impl Iterator<Item = (&'a str, i32)>) -> BTreeSet<(&'a str, i32)> {
     let mut seen = BTreeSet::new();
-    named.filter(|&partition| !seen.insert(partition)).collect()
+    partitions.filter(|&partition| !seen.insert(partition)).collect()
 }

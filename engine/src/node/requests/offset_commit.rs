@@ -1,4 +1,4 @@
-//! OffsetCommit (8): answered when the offsets are on disk.
+//! OffsetCommit (8): commits a group's offsets. The response is sent once they are on disk.
 
 use std::borrow::Cow;
 
@@ -20,27 +20,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let items = request.topics.iter().map(|t| t.partitions.len()).sum();
     Refused::above(ITEMS_PER_REQUEST_MAX, items)?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    let refused_group = permit.group(Operation::Read, request.group_id).err();
+    let group_denied = permit.group(Operation::Read, request.group_id).err();
     let mut offsets = Vec::with_capacity(items);
-    // The verdict on each partition; `None` waits for the coordinator's.
-    let mut verdicts: Vec<Option<ErrorCode>> = Vec::with_capacity(items);
-    let mut pace = Pace::begin(call.core);
+    // One entry per partition. `None` means that the coordinator determines the result.
+    let mut early_errors: Vec<Option<ErrorCode>> = Vec::with_capacity(items);
+    let mut pacer = Pace::begin(call.core);
     for topic in &request.topics {
         let (name, partitions, unknown) = resolve(&catalog, topic, version);
-        let named = if version >= 10 { name } else { Some(topic.name) };
-        let refused = named.and_then(|name| permit.topic(Operation::Read, name).err());
+        let acl_name = if version >= 10 { name } else { Some(topic.name) };
+        let topic_denied = acl_name.and_then(|name| permit.topic(Operation::Read, name).err());
         for partition in &topic.partitions {
-            pace.step().await;
-            if let Some(code) = refused_group.or(refused) {
-                verdicts.push(Some(code));
+            pacer.step().await;
+            if let Some(code) = group_denied.or(topic_denied) {
+                early_errors.push(Some(code));
                 continue;
             }
             let exists = usize::try_from(partition.partition_index).is_ok_and(|i| i < partitions);
             let Some(name) = name.filter(|_| exists) else {
-                verdicts.push(Some(unknown));
+                early_errors.push(Some(unknown));
                 continue;
             };
-            verdicts.push(None);
+            early_errors.push(None);
             offsets.push(CommitOffset {
                 topic: name.to_owned(),
                 partition: partition.partition_index,
@@ -50,28 +50,30 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             });
         }
     }
-    let who = MemberRef {
+    let member = MemberRef {
         group: request.group_id.to_owned(),
         generation: request.generation_id_or_member_epoch,
         member: request.member_id.to_owned(),
         instance: request.group_instance_id.map(str::to_owned),
     };
     let retention_ms = u64::try_from(request.retention_time_ms).ok();
-    let waiting = offsets.len();
-    let codes: Vec<ErrorCode> = if waiting == 0 {
+    let offset_count = offsets.len();
+    let codes: Vec<ErrorCode> = if offset_count == 0 {
         Vec::new()
     } else if call.core.node.standing.lost().is_some() {
-        // No other coordinator has its log: to look for one would take clients their whole time.
-        vec![ErrorCode::KafkaStorageError; waiting]
+        // The data directory is lost and no other coordinator has this log. A coordinator error would make clients
+        // search until they time out.
+        vec![ErrorCode::KafkaStorageError; offset_count]
     } else {
-        let ask = CommitAsk { who, knows_epochs: version >= 9, retention_ms, transaction: None, offsets };
-        match group::ask(call.core, request.group_id, Ask::Commit(ask)).await {
+        let command =
+            CommitAsk { who: member, knows_epochs: version >= 9, retention_ms, transaction: None, offsets };
+        match group::ask(call.core, request.group_id, Ask::Commit(command)).await {
             Ok(Answer::Commit(results)) => results.into_iter().map(group::code).collect(),
-            Ok(other) => unreachable!("a commit is answered with {other:?}"),
-            Err(code) => vec![code; waiting],
+            Ok(other) => unreachable!("unexpected coordinator response to OffsetCommit: {other:?}"),
+            Err(code) => vec![code; offset_count],
         }
     };
-    let mut code = group::each_verdict(verdicts, codes);
+    let mut code = group::each_verdict(early_errors, codes);
     let topics = request.topics.iter().map(|topic| TopicResult {
         name: Cow::Borrowed(topic.name),
         topic_id: topic.topic_id,
@@ -86,7 +88,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// A topic's name and number of partitions, and what to say if there is none of that name or id.
+/// Returns a topic's name, its partition count, and the error code for a partition that cannot be found.
 fn resolve<'a>(catalog: &'a Catalog, topic: &Topic<'_>, version: i16) -> (Option<&'a str>, usize, ErrorCode) {
     let (entry, unknown) = if version >= 10 {
         (catalog.topic_by_id(TopicId(topic.topic_id)), ErrorCode::UnknownTopicId)

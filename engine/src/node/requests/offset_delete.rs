@@ -1,4 +1,4 @@
-//! OffsetDelete (47): offsets of topics that the group does not read any more (KIP-496).
+//! OffsetDelete (47): deletes a group's committed offsets for topics that it no longer subscribes to (KIP-496).
 
 use std::borrow::Cow;
 
@@ -21,19 +21,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         .iter()
         .filter(|topic| permit.topic(Operation::Read, topic.name).is_ok())
         .flat_map(|t| {
-            // No topic has a longer name: nothing was ever committed under it.
+            // An overlong name cannot have committed offsets, so avoid copying it for each partition.
             let name = Some(t.name).filter(|n| n.len() <= TOPIC_NAME_BYTES_MAX).unwrap_or_default();
             t.partitions.iter().map(move |p| (name.to_owned(), p.partition_index))
         })
         .collect();
-    let ask = Ask::DeleteOffsets { group: request.group_id.to_owned(), partitions };
-    let answered = match permit.group(Operation::Delete, request.group_id) {
-        Ok(()) => group::ask(call.core, request.group_id, ask).await,
+    let command = Ask::DeleteOffsets { group: request.group_id.to_owned(), partitions };
+    let outcome = match permit.group(Operation::Delete, request.group_id) {
+        Ok(()) => group::ask(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
-    let results = match answered {
+    let results = match outcome {
         Ok(Answer::DeleteOffsets(results)) => results.map_err(group::of_group),
-        Ok(other) => unreachable!("a deletion is answered with {other:?}"),
+        Ok(other) => unreachable!("unexpected coordinator response to OffsetDelete: {other:?}"),
         Err(code) => Err(code),
     };
     let response = match results {

@@ -1,4 +1,4 @@
-//! OffsetFetch (9): what groups have committed. One group up to version 7, a list from version 8.
+//! OffsetFetch (9): returns committed offsets, for one group up to version 7 and for several from version 8.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,10 +20,10 @@ use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-/// The first version whose answer has an error of its own. Before, each partition carries it.
+/// The first version with a top-level error code. In earlier versions each partition carries the error.
 const VERSION_WITH_ERROR: i16 = 2;
 
-/// A topic asked for, under its name; the id of one that does not exist has no name.
+/// A requested topic. `name` is `None` if the request used an unknown topic ID.
 struct Asked {
     name: Option<String>,
     id: Uuid,
@@ -35,49 +35,49 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     if version >= 8 {
         Refused::above(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
-        let asked = request.groups.iter().flat_map(|g| g.topics.iter().flatten());
-        Refused::above(ITEMS_PER_REQUEST_MAX, asked.map(|t| t.partition_indexes.len()).sum())?;
+        let requested = request.groups.iter().flat_map(|g| g.topics.iter().flatten());
+        Refused::above(ITEMS_PER_REQUEST_MAX, requested.map(|t| t.partition_indexes.len()).sum())?;
         let mut groups = Vec::with_capacity(request.groups.len());
-        let mut told = Told::default();
+        let mut budget = Told::default();
         for group in &request.groups {
-            if !told.is_new(group.group_id) {
+            if !budget.is_new(group.group_id) {
                 continue;
             }
-            if told.is_full() {
+            if budget.is_full() {
                 let group_id = Cow::Borrowed(group.group_id);
                 let error_code = ErrorCode::CoordinatorNotAvailable;
                 groups.push(GroupResult { group_id, error_code, ..GroupResult::default() });
                 continue;
             }
             let result = of_group(&call, group, version, request.require_stable).await?;
-            told.bytes += bytes_of(&result);
+            budget.bytes += bytes_of(&result);
             groups.push(result);
         }
         call.answer(&Response { groups, ..Response::default() });
         return Ok(());
     }
-    let asked = request.topics.as_ref().map(|topics| {
-        let asked = |t: &wire::offset_fetch::Topic<'_>| Asked {
+    let requested = request.topics.as_ref().map(|topics| {
+        let requested = |t: &wire::offset_fetch::Topic<'_>| Asked {
             name: Some(t.name.to_owned()),
             id: Uuid::nil(),
             partitions: t.partition_indexes.clone(),
         };
-        topics.iter().map(asked).collect()
+        topics.iter().map(requested).collect()
     });
-    let (topics, code) = offsets(&call, request.group_id, (None, -1), asked).await?;
+    let (topics, code) = offsets(&call, request.group_id, (None, -1), requested).await?;
     let partition_code = if version < VERSION_WITH_ERROR { code } else { ErrorCode::None };
     let stable = request.require_stable;
     let permit = call.permit();
-    let topics = topics.into_iter().map(|(asked, fetched)| {
-        let name = asked.name.unwrap_or_default();
-        let refused = permit.topic(Operation::Describe, &name).err();
+    let topics = topics.into_iter().map(|(requested, fetched)| {
+        let name = requested.name.unwrap_or_default();
+        let denied = permit.topic(Operation::Describe, &name).err();
         TopicOffsets {
             name: Cow::Owned(name),
             partitions: fetched
                 .into_iter()
                 .map(|f| {
                     let ((committed_offset, committed_leader_epoch, metadata), error) =
-                        judged(refused, &f, stable);
+                        judged(denied, &f, stable);
                     PartitionOffset {
                         partition_index: f.partition,
                         committed_offset,
@@ -111,8 +111,8 @@ async fn of_group<R: Runtime>(
     require_stable: bool,
 ) -> Result<GroupResult<'static>, Refused> {
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    let asked = group.topics.as_ref().map(|topics| {
-        let asked = |t: &wire::offset_fetch::GroupTopic<'_>| Asked {
+    let requested = group.topics.as_ref().map(|topics| {
+        let requested = |t: &wire::offset_fetch::GroupTopic<'_>| Asked {
             name: match version {
                 10.. => catalog.topic_by_id(TopicId(t.topic_id)).map(|e| e.topic.name.clone()),
                 _ => Some(t.name.to_owned()),
@@ -120,21 +120,21 @@ async fn of_group<R: Runtime>(
             id: t.topic_id,
             partitions: t.partition_indexes.clone(),
         };
-        topics.iter().map(asked).collect()
+        topics.iter().map(requested).collect()
     });
     let (topics, error_code) =
-        offsets(call, group.group_id, (group.member_id, group.member_epoch), asked).await?;
-    let topics = topics.into_iter().filter_map(|(asked, fetched)| {
-        let known = asked.name.is_some();
-        let refused = asked.name.as_ref().and_then(|name| permit.topic(Operation::Describe, name).err());
-        // A topic that was found by its name is told by its id, if it still has one.
-        let id = match (&asked.name, version) {
-            (Some(name), 10..) if asked.id.is_nil() => catalog.topic(name)?.topic.id.0,
-            _ => asked.id,
+        offsets(call, group.group_id, (group.member_id, group.member_epoch), requested).await?;
+    let topics = topics.into_iter().filter_map(|(requested, fetched)| {
+        let known = requested.name.is_some();
+        let denied = requested.name.as_ref().and_then(|name| permit.topic(Operation::Describe, name).err());
+        // Offsets are stored by topic name, but version 10 returns IDs. Omit topics that no longer exist.
+        let id = match (&requested.name, version) {
+            (Some(name), 10..) if requested.id.is_nil() => catalog.topic(name)?.topic.id.0,
+            _ => requested.id,
         };
         let partitions = fetched.into_iter().map(|f| {
             let ((committed_offset, committed_leader_epoch, metadata), error) =
-                judged(refused, &f, require_stable);
+                judged(denied, &f, require_stable);
             GroupPartitionOffset {
                 partition_index: f.partition,
                 committed_offset,
@@ -145,50 +145,50 @@ async fn of_group<R: Runtime>(
         });
         Some(GroupTopicOffsets {
             partitions: partitions.collect(),
-            name: Cow::Owned(asked.name.unwrap_or_default()),
+            name: Cow::Owned(requested.name.unwrap_or_default()),
             topic_id: id,
         })
     });
     Ok(GroupResult { group_id: Cow::Owned(group.group_id.to_owned()), topics: topics.collect(), error_code })
 }
 
-/// Each partition where it was asked for first: what it holds is not told again and again.
-fn each_once(mut asked: Vec<Asked>) -> Vec<Asked> {
+/// Keeps only the first occurrence of each partition, so that duplicates cannot inflate the response.
+fn each_once(mut requested: Vec<Asked>) -> Vec<Asked> {
     let mut topics: BTreeMap<(Option<String>, Uuid), BTreeSet<i32>> = BTreeMap::new();
-    for topic in &mut asked {
+    for topic in &mut requested {
         let seen = topics.entry((topic.name.clone(), topic.id)).or_default();
         topic.partitions.retain(|&partition| seen.insert(partition));
     }
-    asked
+    requested
 }
 
-/// The offsets of a group, topic by topic: of those asked for, or of all.
+/// Returns a group's offsets by topic: those in `requested`, or all of them if it is `None`.
 async fn offsets<R: Runtime>(
     call: &Call<'_, R>,
     group: &str,
     member: (Option<&str>, i32),
-    asked: Option<Vec<Asked>>,
+    requested: Option<Vec<Asked>>,
 ) -> Result<(Vec<(Asked, Vec<Fetched>)>, ErrorCode), Refused> {
     let permit = call.permit();
     if let Err(code) = permit.group(Operation::Describe, group) {
         // Up to version 1 each partition carries the error.
         let none = |a: Asked| {
-            let nothing = |&partition: &i32| Fetched {
+            let no_offset = |&partition: &i32| Fetched {
                 topic: String::new(),
                 partition,
                 committed: None,
                 is_unstable: false,
             };
-            let fetched = a.partitions.iter().map(nothing).collect();
+            let fetched = a.partitions.iter().map(no_offset).collect();
             (a, fetched)
         };
         let is_old = call.version() < VERSION_WITH_ERROR;
-        return Ok((asked.into_iter().flatten().filter(|_| is_old).map(none).collect(), code));
+        return Ok((requested.into_iter().flatten().filter(|_| is_old).map(none).collect(), code));
     }
-    let items = asked.iter().flatten().map(|a| a.partitions.len()).sum();
+    let items = requested.iter().flatten().map(|a| a.partitions.len()).sum();
     Refused::above(ITEMS_PER_REQUEST_MAX, items)?;
-    let asked = asked.map(each_once);
-    let keys: Option<Vec<(String, i32)>> = asked.as_ref().map(|list| {
+    let requested = requested.map(each_once);
+    let keys: Option<Vec<(String, i32)>> = requested.as_ref().map(|list| {
         let keys = list.iter().flat_map(|a| {
             let name = a.name.clone().filter(|n| n.len() <= TOPIC_NAME_BYTES_MAX).unwrap_or_default();
             a.partitions.iter().map(move |&p| (name.clone(), p))
@@ -197,29 +197,30 @@ async fn offsets<R: Runtime>(
     });
     let fetched = match group::coordinator_of(call.core, group) {
         Err(unready) => Err(unready),
-        Ok(Place { partition, core: at }) => {
+        Ok(Place { partition, core: owner }) => {
             let group = group.to_owned();
             let (member, epoch) = (member.0.map(str::to_owned), member.1);
-            let look = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
+            let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
                 core.group_offsets(partition, &group, (member.as_deref(), epoch), keys.as_deref())
             };
-            call.core.call(at, look).await
+            call.core.call(owner, lookup).await
         }
     };
     let (fetched, code) = match fetched {
         Ok(Ok(fetched)) => (fetched, ErrorCode::None),
-        Ok(Err(refused)) => (Vec::new(), group::of_group(refused)),
+        Ok(Err(error)) => (Vec::new(), group::of_group(error)),
         Err(unready) => (Vec::new(), group::of_unready(unready)),
     };
     if code != ErrorCode::None && call.version() >= VERSION_WITH_ERROR {
-        // Beside the error clients would take the offset -1 for "never committed", and skip what is unread.
+        // Return no partitions with the error. Clients would take offset -1 to mean "never committed" and skip unread
+        // records.
         return Ok((Vec::new(), code));
     }
     let mut fetched = fetched.into_iter().peekable();
     let mut topics = Vec::new();
-    match asked {
+    match requested {
         Some(list) => {
-            for asked in list {
+            for requested in list {
                 let none = |partition| Fetched {
                     topic: String::new(),
                     partition,
@@ -227,8 +228,8 @@ async fn offsets<R: Runtime>(
                     is_unstable: false,
                 };
                 let partitions: Vec<Fetched> =
-                    asked.partitions.iter().map(|&p| fetched.next().unwrap_or_else(|| none(p))).collect();
-                topics.push((asked, partitions));
+                    requested.partitions.iter().map(|&p| fetched.next().unwrap_or_else(|| none(p))).collect();
+                topics.push((requested, partitions));
             }
         }
         None => {
@@ -249,25 +250,25 @@ async fn offsets<R: Runtime>(
     Ok((topics, code))
 }
 
-/// As [`fields`], unless its reader may not see the topic.
+/// Like [`offset_fields`], but returns no offset if the client may not describe the topic.
 fn judged(
-    refused: Option<ErrorCode>,
+    denied: Option<ErrorCode>,
     fetched: &Fetched,
     require_stable: bool,
 ) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
-    match refused {
+    match denied {
         Some(code) => ((-1, -1, Cow::Borrowed("")), code),
         None => fields(fetched, require_stable),
     }
 }
 
-/// Offset, leader epoch and text; -1 and nothing where none was committed, or where a transaction may still change that and the
-/// client wants to wait for it.
+/// Returns the committed offset, leader epoch and metadata. They are -1 and empty if nothing was committed, or if
+/// `require_stable` is set and an open transaction may still change the offset.
 fn fields(fetched: &Fetched, require_stable: bool) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
-    let nothing = (-1, -1, Cow::Borrowed(""));
+    let no_offset = (-1, -1, Cow::Borrowed(""));
     if require_stable && fetched.is_unstable {
-        return (nothing, ErrorCode::UnstableOffsetCommit);
+        return (no_offset, ErrorCode::UnstableOffsetCommit);
     }
     let fields = |c: &Committed| (c.offset, c.leader_epoch, Cow::Owned(c.metadata.clone()));
-    (fetched.committed.as_ref().map_or(nothing, fields), ErrorCode::None)
+    (fetched.committed.as_ref().map_or(no_offset, fields), ErrorCode::None)
 }

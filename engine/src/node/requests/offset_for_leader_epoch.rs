@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (23): where a leader epoch ended, so that a consumer sees a truncation instead
-//! of reading on as if nothing had happened (KIP-320).
+//! OffsetForLeaderEpoch (23): returns the end offset of a leader epoch, so that consumers can detect log truncation
+//! (KIP-320).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,45 +25,46 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let (catalog, permit) = (core.catalog(), call.permit());
     let is_broker = permit.sees(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     let mut results = Vec::new();
-    // What is asked of each core, with the place of its answer.
-    let mut asked: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
-    let mut pace = Pace::begin(call.core);
+    // The lookups for each core, with the index of each one's result.
+    let mut per_core: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
+    let mut pacer = Pace::begin(call.core);
     for topic in &request.topics {
-        let refused = if is_broker { None } else { permit.topic(Operation::Describe, topic.topic).err() };
-        for want in &topic.partitions {
-            pace.step().await;
-            let may = refused.map_or(Ok(()), Err);
-            let found = may.and_then(|()| named::find_led(&core, &catalog, topic.topic, want.partition));
+        let denied = if is_broker { None } else { permit.topic(Operation::Describe, topic.topic).err() };
+        for requested in &topic.partitions {
+            pacer.step().await;
+            let authorized = denied.map_or(Ok(()), Err);
+            let found =
+                authorized.and_then(|()| named::find_led(&core, &catalog, topic.topic, requested.partition));
             let found = found.and_then(|found| {
-                match check_epoch(want.current_leader_epoch, found.1.leader_epoch.0) {
+                match check_epoch(requested.current_leader_epoch, found.1.leader_epoch.0) {
                     Some(code) => Err(code),
                     None => Ok(found),
                 }
             });
-            let mut result = EpochEndOffset { partition: want.partition, ..EpochEndOffset::default() };
+            let mut result = EpochEndOffset { partition: requested.partition, ..EpochEndOffset::default() };
             match found {
-                Ok((key, state)) => asked.entry(core.node.core_of(state)).or_default().push((
+                Ok((key, state)) => per_core.entry(core.node.core_of(state)).or_default().push((
                     results.len(),
                     key,
-                    LeaderEpoch(want.leader_epoch),
+                    LeaderEpoch(requested.leader_epoch),
                 )),
                 Err(code) => result.error_code = code,
             }
             results.push(result);
         }
     }
-    for (at, wants) in asked {
-        let look = move |core: Rc<Core<R>>| async move {
-            let look = |(index, key, epoch)| (index, core.epoch_end(key, epoch));
-            wants.into_iter().map(look).collect::<Vec<_>>()
+    for (owner, queries) in per_core {
+        let lookup = move |core: Rc<Core<R>>| async move {
+            let lookup = |(index, key, epoch)| (index, core.epoch_end(key, epoch));
+            queries.into_iter().map(lookup).collect::<Vec<_>>()
         };
-        for (index, end) in core.call(at, look).await {
+        for (index, end) in core.call(owner, lookup).await {
             match end {
                 Ok(Some(end)) => {
                     results[index].leader_epoch = end.epoch.0;
                     results[index].end_offset = end.end.0;
                 }
-                // Newer than the leader's: nothing is known, which is no error.
+                // The epoch is newer than the leader's. Its end offset is undefined, which is not an error.
                 Ok(None) => {}
                 Err(error) => results[index].error_code = errors::of_fetch(&error),
             }

@@ -25,18 +25,18 @@ const ALTER_CONFIGS: i32 = 1 << 11;
 
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
-/// What exists for a topic.
+/// The operations that apply to a topic.
 pub(crate) const TOPIC: i32 =
     READ | WRITE | CREATE | DELETE | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
 
-/// What exists for a group.
+/// The operations that apply to a group.
 pub(crate) const GROUP: i32 = READ | DELETE | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
 
-/// What exists for the cluster.
+/// The operations that apply to the cluster.
 pub(crate) const CLUSTER: i32 =
     CREATE | ALTER | DESCRIBE | CLUSTER_ACTION | DESCRIBE_CONFIGS | ALTER_CONFIGS | IDEMPOTENT_WRITE;
 
-/// Those that a client may do to the cluster: none where it may not even see it.
+/// Returns the client's authorized operations on the cluster, or none if it lacks DESCRIBE permission.
 pub(crate) fn of_cluster(permit: &Permit) -> i32 {
     match permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         true => permit.operations(CLUSTER, ResourceType::Cluster, CLUSTER_NAME),
@@ -44,7 +44,7 @@ pub(crate) fn of_cluster(permit: &Permit) -> i32 {
     }
 }
 
-/// The operations of a resource, if they are asked for.
-pub(crate) fn told(asked: bool, operations: i32) -> i32 {
-    if asked { operations } else { OPERATIONS_NOT_ASKED }
+/// Returns `operations` if the client requested them, and otherwise the protocol's value for "omitted".
+pub(crate) fn told(requested: bool, operations: i32) -> i32 {
+    if requested { operations } else { OPERATIONS_NOT_ASKED }
 }

@@ -1,6 +1,6 @@
-//! The one door between a request and what it names: whoever handles one asks here whether its client may do that.
+//! Authorization for request handlers. Every handler checks the resources in its request through a [`Permit`].
 //!
-//! What a client may not see is not told, whether it exists or not: so the door comes before the look.
+//! Authorization comes before the lookup, so an unauthorized client cannot learn whether a resource exists.
 
 use std::rc::Rc;
 
@@ -13,10 +13,11 @@ use crate::node::core::Core;
 use crate::node::measure::counters::Counters;
 use crate::security::{Audit, Authorizer, Who};
 
-/// What one client may do.
+/// Checks one client's operations against the ACLs. Methods that return an error code also count the denial and write
+/// it to the audit log.
 #[derive(Clone)]
 pub(crate) struct Permit {
-    /// `None`: everything.
+    /// `None` if authorization is disabled.
     rules: Option<Rules>,
 }
 
@@ -30,34 +31,36 @@ struct Rules {
 }
 
 impl Permit {
-    pub(crate) fn of<R: Runtime>(core: &Core<R>, who: &Rc<Who>) -> Permit {
-        let rules = core.catalog().authorizer().map(|authorizer| Rules {
+    pub(crate) fn of<R: Runtime>(core: &Core<R>, caller: &Rc<Who>) -> Permit {
+        let context = core.catalog().authorizer().map(|authorizer| Rules {
             authorizer: authorizer.clone(),
-            who: who.clone(),
+            who: caller.clone(),
             audit: core.audit.clone(),
             counters: core.counters.clone(),
             now: core.runtime.now(),
         });
-        Permit { rules }
+        Permit { rules: context }
     }
 
-    /// Whether everybody may do everything.
+    /// Returns whether authorization is disabled, so that every operation is allowed.
     pub(crate) fn is_free(&self) -> bool {
         self.rules.is_none()
     }
 
-    /// Whether it may, without a word about it: for lists that leave out what it may not see.
+    /// Returns whether the operation is allowed, without auditing a denial. Used to filter listings.
     pub(crate) fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        self.rules.as_ref().is_none_or(|rules| rules.authorizer.allows(&rules.who, operation, resource, name))
+        self.rules
+            .as_ref()
+            .is_none_or(|context| context.authorizer.allows(&context.who, operation, resource, name))
     }
 
     fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         if self.sees(operation, resource, name) {
             return true;
         }
-        if let Some(Rules { who, audit, counters, now, .. }) = &self.rules {
+        if let Some(Rules { who: caller, audit, counters, now, .. }) = &self.rules {
             counters.authorizations_refused.add(1);
-            audit.refused(*now, who, "refused", &format!("{operation:?} on {resource:?}:{name:.249}"));
+            audit.refused(*now, caller, "refused", &format!("{operation:?} on {resource:?}:{name:.249}"));
         }
         false
     }
@@ -91,25 +94,26 @@ impl Permit {
         Permit::or(allowed, ErrorCode::ClusterAuthorizationFailed)
     }
 
-    /// Whether it may have a producer id: who may write to any topic may (KIP-679).
+    /// Checks that the client may obtain a producer ID. WRITE permission on any topic is sufficient (KIP-679).
     pub(crate) fn idempotent_write(&self) -> Result<(), ErrorCode> {
-        let is_writer =
-            |rules: &Rules| rules.authorizer.allows_any(&rules.who, Operation::Write, ResourceType::Topic);
+        let is_writer = |context: &Rules| {
+            context.authorizer.allows_any(&context.who, Operation::Write, ResourceType::Topic)
+        };
         match self.rules.as_ref().is_none_or(is_writer) {
             true => Ok(()),
             false => self.cluster(Operation::IdempotentWrite),
         }
     }
 
-    /// Those of these operations (a bit for each) that it may do.
+    /// Returns the subset of the operations in the bit field `all` that the client may perform on the resource.
     pub(crate) fn operations(&self, all: i32, resource: ResourceType, name: &str) -> i32 {
         if self.is_free() {
             return all;
         }
         let bit = |operation: Operation| 1 << operation as i32;
-        let may = Operation::ALL
+        let authorized = Operation::ALL
             .iter()
             .filter(|&&operation| all & bit(operation) != 0 && self.sees(operation, resource, name));
-        may.fold(0, |bits, &operation| bits | bit(operation))
+        authorized.fold(0, |bits, &operation| bits | bit(operation))
     }
 }

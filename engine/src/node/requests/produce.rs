@@ -1,4 +1,5 @@
-//! Produce (0): check on this core, append where the partition lives, answer when it is durable.
+//! Produce (0): validates batches on the connection's core, appends each on the core that owns its partition, and
+//! responds once they are durable.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -30,24 +31,25 @@ use crate::record::{BatchError, BatchHeader};
 use crate::security::Quota;
 use crate::shard::{AppendError, Appended};
 
-/// Another core that learns of a refused batch is sent so much, in bytes: header, errand and its place in the mail.
+/// The mailbox bytes charged for notifying another core of a rejected batch. This covers the batch header, the
+/// closure and the queue entry.
 const REFUSAL_BYTES: usize = 256;
 
-/// Everything that the partitions of one request share.
+/// State shared by all partitions of one Produce request.
 struct Shared<'a, R: Runtime> {
     core: &'a Rc<Core<R>>,
     now: Now,
-    /// How much later it may be, ms.
+    /// How far the true time may be ahead of `now`, in milliseconds.
     later_max_ms: u64,
     version: i16,
     acks: i16,
-    /// Whether the producer has a transactional id.
+    /// Whether the producer has a transactional ID.
     in_transaction: bool,
-    /// What its coordinator lets in.
+    /// The transaction coordinator's verification result for each partition.
     admissions: Admissions,
 }
 
-/// What became of one partition's batch.
+/// The result for one batch: appended locally, to be forwarded to another core, or rejected.
 enum Outcome {
     Here {
         key: PartitionKey,
@@ -84,22 +86,22 @@ pub(crate) async fn serve<R: Runtime>(
     let bytes = body.remaining();
     let request = Request::decode(version, &mut body)?;
     let permit = Permit::of(core, &session.who);
-    // Then nothing of it is let in.
-    let refused_id =
+    // If the transactional ID is not authorized, every batch in the request is rejected.
+    let id_denied =
         request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
     core.counters.produce_requests.add(1);
     let admissions = match request.transactional_id {
-        // Boxed, as those without transactions have no part in it: its state would make every connection larger.
-        Some(id) if refused_id.is_none() => {
+        // Boxed so that transaction verification does not enlarge every connection's future.
+        Some(id) if id_denied.is_none() => {
             Box::pin(core.admit(&core.catalog(), id, version, &request, &permit)).await
         }
         _ => Admissions::default(),
     };
     let Present { now, later_max_ms } = core.shard.present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
-    let shared = Shared { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };
+    let context = Shared { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };
     let arrived = out.arrived();
-    core.clocks.took(Stage::ProduceParse, arrived, shared.now.mono);
+    core.clocks.took(Stage::ProduceParse, arrived, context.now.mono);
     let slot = (request.acks != 0).then(|| out.reserve());
     if slot.is_none() {
         session.home.stay();
@@ -110,8 +112,8 @@ pub(crate) async fn serve<R: Runtime>(
     let frame = writer.begin_frame();
     ResponseHeader { correlation_id: header.correlation_id }.encode(ApiKey::Produce, version, &mut writer);
     let mut results = ResponseWriter::new(version, request.topic_data.len(), &mut writer);
-    let mut taken = Taken::new(Acks::of(request.acks, request.timeout_ms, shared.now.mono));
-    let mut refused = 0;
+    let mut local_appends = Taken::new(Acks::of(request.acks, request.timeout_ms, context.now.mono));
+    let mut rejected = 0;
     let mut remote = Remote::default();
     for topic in &request.topic_data {
         let entry = if version >= 13 {
@@ -121,28 +123,28 @@ pub(crate) async fn serve<R: Runtime>(
         };
         results.topic(topic.name, topic.topic_id, topic.partition_data.len());
         let name = entry.map_or(topic.name, |entry| &entry.topic.name);
-        // A topic that is not there under an id has no name that could be judged, nor one that could be told.
-        let refused_topic = match entry.is_none() && version >= 13 {
+        // An unknown topic ID has no name to authorize, and none that could leak.
+        let topic_denied = match entry.is_none() && version >= 13 {
             true => None,
-            false => refused_id.or(permit.topic(Operation::Write, name).err()),
+            false => id_denied.or(permit.topic(Operation::Write, name).err()),
         };
         for partition in &topic.partition_data {
-            let outcome = match refused_topic {
+            let outcome = match topic_denied {
                 Some(code) => Outcome::refused(code),
-                None => shared.append(entry, topic.topic_id, &partition).await,
+                None => context.append(entry, topic.topic_id, &partition).await,
             };
             let result = match outcome {
                 Outcome::Here { key, appended, append_time } => {
-                    taken.add(key, &appended, results.position());
+                    local_appends.add(key, &appended, results.position());
                     accepted(partition.index, &appended, append_time)
                 }
-                Outcome::Elsewhere { core: at, key, batch, verification, append_time } => {
+                Outcome::Elsewhere { core: owner, key, batch, verification, append_time } => {
                     let part = RemotePart { position: results.position(), append_time };
-                    remote.add(core, at, (key, batch, verification), part).await;
+                    remote.add(core, owner, (key, batch, verification), part).await;
                     PartitionResponse { index: partition.index, ..PartitionResponse::default() }
                 }
                 Outcome::Refused { code, error } => {
-                    refused += 1;
+                    rejected += 1;
                     refusal(partition.index, code, error.as_ref())
                 }
             };
@@ -153,23 +155,23 @@ pub(crate) async fn serve<R: Runtime>(
     let throttle_time_ms = session.throttle.rest_ms(core);
     results.finish(&wire::produce::ResponseEnd { throttle_time_ms, ..wire::produce::ResponseEnd::default() });
     writer.end_frame(frame);
-    core.counters.produce_errors.add(refused);
+    core.counters.produce_errors.add(rejected);
     let appended = core.monotonic();
-    core.clocks.took(Stage::ProduceAppend, shared.now.mono, appended);
+    core.clocks.took(Stage::ProduceAppend, context.now.mono, appended);
 
     if !remote.is_empty() {
-        remote.send(core, out, slot, version, writer, &taken, refused > 0);
+        remote.send(core, out, slot, version, writer, &local_appends, rejected > 0);
         return Ok(());
     }
     let Some(slot) = slot else {
         out.buffers().give_writer(writer);
-        return if refused == 0 { Ok(()) } else { Err(Refused::Silent) };
+        return if rejected == 0 { Ok(()) } else { Err(Refused::Silent) };
     };
     let reply = Reply::new(writer).timed(timed(arrived, appended));
-    if taken.is_empty() {
+    if local_appends.is_empty() {
         out.complete(slot, reply);
     } else {
-        core.acknowledge(&taken, appended, Then::Reply(out.clone(), slot, reply));
+        core.acknowledge(&local_appends, appended, Then::Reply(out.clone(), slot, reply));
     }
     Ok(())
 }
@@ -182,9 +184,12 @@ impl<R: Runtime> Shared<'_, R> {
         let unknown =
             if self.version >= 13 { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
         let Some(entry) = entry else { return Outcome::refused(unknown) };
-        debug_assert!(self.version < 13 || entry.topic.id.0 == id, "the catalog gave another topic");
+        debug_assert!(
+            self.version < 13 || entry.topic.id.0 == id,
+            "catalog returned a topic with a different ID"
+        );
         if entry.internal {
-            // What a coordinator replays is written by coordinators alone.
+            // Only coordinators may write the logs that they replay.
             return Outcome::refused(ErrorCode::InvalidTopicException);
         }
         let partition = usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i));
@@ -193,16 +198,15 @@ impl<R: Runtime> Shared<'_, R> {
         };
         let batch = data.records.as_bytes().unwrap_or_default();
         let key = PartitionKey { topic: entry.topic.id, index: data.index };
-        let at = self.core.node.core_of(partition);
-        let is_led_here = partition.leader == Some(self.core.node.id);
-        if !is_led_here || self.acks == -1 && !entry.has_enough_in_sync(partition) {
-            // Elsewhere nobody would ever ask for it.
+        let owner = self.core.node.core_of(partition);
+        let is_leader = partition.leader == Some(self.core.node.id);
+        if !is_leader || self.acks == -1 && !entry.has_enough_in_sync(partition) {
+            // The rejection matters only on a replica, since no other broker can accept the producer's next batch.
             if self.core.node.holds(partition) {
-                // Boxed, as it is rare.
-                Box::pin(self.note_refused(at, key, batch)).await;
+                // Boxed because this path is rare.
+                Box::pin(self.note_refused(owner, key, batch)).await;
             }
-            let code =
-                if is_led_here { ErrorCode::NotEnoughReplicas } else { ErrorCode::NotLeaderOrFollower };
+            let code = if is_leader { ErrorCode::NotEnoughReplicas } else { ErrorCode::NotLeaderOrFollower };
             return Outcome::refused(code);
         }
         let settings = &entry.settings;
@@ -211,9 +215,9 @@ impl<R: Runtime> Shared<'_, R> {
         limits.timestamp_after_max_ms = limits.timestamp_after_max_ms.saturating_add(self.later_max_ms);
         let (checked, now) = match check_now(&self.core.inspector, settings, &limits, batch) {
             Ok(checked) => (checked, self.now),
-            // Boxed, as it is rare: its state would make every connection larger.
-            Err(long) => {
-                let checked = Box::pin(check_aside(self.core, settings, &limits, batch, long)).await;
+            // Boxed so that this rare path does not enlarge every connection's future.
+            Err(offload) => {
+                let checked = Box::pin(check_aside(self.core, settings, &limits, batch, offload)).await;
                 (checked, self.core.now())
             }
         };
@@ -226,19 +230,19 @@ impl<R: Runtime> Shared<'_, R> {
         let verification = match self.admissions.get(key, &batch) {
             Some(Ok(verification)) => *verification,
             Some(Err(code)) => {
-                Box::pin(self.note_refused(at, key, &batch)).await;
+                Box::pin(self.note_refused(owner, key, &batch)).await;
                 return Outcome::refused(*code);
             }
             None => None,
         };
         self.core.counters.produce_batches.add(1);
         self.core.counters.produce_bytes.add(batch.len() as u64);
-        if at != self.core.id {
+        if owner != self.core.id {
             let batch = match batch {
                 Cow::Borrowed(batch) => Bytes::copy_from_slice(batch),
                 Cow::Owned(batch) => Bytes::from(batch),
             };
-            return Outcome::Elsewhere { core: at, key, batch, verification, append_time };
+            return Outcome::Elsewhere { core: owner, key, batch, verification, append_time };
         }
         match self.append_here(now, key, &batch, verification).await {
             Ok(appended) => Outcome::Here { key, appended, append_time },
@@ -246,24 +250,25 @@ impl<R: Runtime> Shared<'_, R> {
         }
     }
 
-    /// The core that has the partition learns that this batch has to come first, before it is given what was sent behind it.
-    async fn note_refused(&self, at: CoreId, key: PartitionKey, batch: &[u8]) {
+    /// Records a rejected idempotent batch on the partition's core before the producer's later batches arrive there,
+    /// so that they cannot be appended ahead of its retry.
+    async fn note_refused(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
         let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) else {
             return;
         };
-        if at == self.core.id {
+        if owner == self.core.id {
             return self.core.shard.refuse(key, &header);
         }
         let from = self.core.id;
-        let errand = move |core: &Rc<Core<R>>| {
+        let task = move |core: &Rc<Core<R>>| {
             core.shard.refuse(key, &header);
             core.mailbox.send(from, Mail::Taken(REFUSAL_BYTES));
         };
-        self.core.mailbox.until_space(at).await;
-        self.core.mailbox.send_counted(at, REFUSAL_BYTES, Box::new(errand));
+        self.core.mailbox.until_space(owner).await;
+        self.core.mailbox.send_counted(owner, REFUSAL_BYTES, Box::new(task));
     }
 
-    /// Appends on this core. Without room the connection waits here, so that its order stays.
+    /// Appends a batch on this core. Under backpressure the connection waits here, which preserves request order.
     async fn append_here(
         &self,
         now: Now,
@@ -295,13 +300,13 @@ fn accepted(index: i32, appended: &Appended, append_time: i64) -> PartitionRespo
 
 fn refusal(index: i32, code: ErrorCode, error: Option<&BatchError>) -> PartitionResponse<'static> {
     let record_errors = error.map(BatchError::records).unwrap_or_default();
-    let message = |at: usize| match error {
+    let message = |position: usize| match error {
         Some(BatchError::Keyless { .. }) => {
             Some(Cow::Borrowed("Compacted topic cannot accept message without key"))
         }
         Some(BatchError::Timestamps { records }) => {
-            let timestamp = records.get(at)?.timestamp;
-            Some(Cow::Owned(format!("timestamp {timestamp} is outside the topic's window")))
+            let timestamp = records.get(position)?.timestamp;
+            Some(Cow::Owned(format!("timestamp {timestamp} is outside the range allowed for the topic")))
         }
         _ => None,
     };
@@ -312,9 +317,9 @@ fn refusal(index: i32, code: ErrorCode, error: Option<&BatchError>) -> Partition
         record_errors: record_errors
             .into_iter()
             .enumerate()
-            .map(|(at, batch_index)| BatchIndexAndErrorMessage {
+            .map(|(position, batch_index)| BatchIndexAndErrorMessage {
                 batch_index,
-                batch_index_error_message: message(at),
+                batch_index_error_message: message(position),
             })
             .collect(),
         error_message: match code {

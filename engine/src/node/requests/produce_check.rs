@@ -1,11 +1,12 @@
-//! A produced batch on its way to the log: looked into, and compressed as its topic asks.
+//! Validates a produced batch and recompresses it if the topic's `compression.type` requires that.
 //!
-//! | batch | where |
-//! |---|---|
-//! | not compressed, for a topic that keeps it so | on its connection's core: a walk costs little more than the checksum |
-//! | compressed, and inflates to at most [`INFLATED_HERE_MAX`] | there too |
-//! | compressed anew, and takes at most [`COMPRESSED_HERE_MAX`] plain | there too |
-//! | any other | beside the core, while only its own connection waits |
+//! These cases are cheap enough to run inline on the connection's core:
+//!
+//! - An uncompressed batch that stays uncompressed. Scanning its records costs little more than the checksum.
+//! - A compressed batch that decompresses to at most [`INLINE_DECOMPRESS_BYTES_MAX`].
+//! - Recompressing a batch whose uncompressed size is at most [`INLINE_COMPRESS_BYTES_MAX`].
+//!
+//! All other batches are offloaded to a background thread, and only their own connection waits.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -17,22 +18,23 @@ use crate::record::{
     BatchError, BatchHeader, BatchSummary, Codec, Compression, InflateError, Inspector, Limits, Patch,
 };
 
-/// Bytes of records that may be inflated on a core's own thread. They take it 30 to 45 µs, with gzip 120 µs; the way to
-/// another thread and back takes as long, and more of the machine.
+/// The most record bytes that are decompressed on the core's thread. This takes 30 to 45 µs, or 120 µs with gzip. A
+/// round trip to another thread takes as long and uses more CPU.
 const INFLATED_HERE_MAX: usize = 64 * 1024;
 
-/// Bytes of records that may be compressed there: codecs need up to ten times as long for that.
+/// The most record bytes that are compressed on the core's thread. Compression is up to ten times slower than
+/// decompression.
 const COMPRESSED_HERE_MAX: usize = 4 * 1024;
 
-/// Bytes that are copied at a time before others have their turn.
+/// The bytes copied between opportunities to yield to other tasks.
 const COPIED_AT_ONCE: usize = 1024 * 1024;
 
-/// A batch that may be appended.
+/// A validated batch that is ready to append.
 #[derive(Debug)]
 pub(crate) struct Checked<'a> {
-    /// As it was sent, unless something had to change.
+    /// The batch, borrowed from the request unless it was patched or recompressed.
     pub(crate) batch: Cow<'a, [u8]>,
-    /// The broker's time if the topic stores it, ms, else −1.
+    /// The log append time in milliseconds, or -1 if the topic uses `CreateTime`.
     pub(crate) append_time: i64,
 }
 
@@ -43,18 +45,18 @@ impl<'a> Checked<'a> {
     }
 }
 
-/// What cannot be done on this thread.
+/// Indicates that a batch is too expensive to process on the core's thread.
 pub(crate) struct TakesLong {
-    /// Where it is only to be compressed.
+    /// Set if the batch is already validated and only needs recompression.
     summary: Option<BatchSummary>,
 }
 
-/// The codec that a batch of `codec` must get.
+/// Returns the compression to convert to, or `None` if a batch in `codec` can be stored unchanged.
 fn wanted(compression: Option<Compression>, codec: Codec) -> Option<Compression> {
     compression.filter(|to| to.codec != codec)
 }
 
-/// Checks what is done in a moment.
+/// Validates and recompresses a batch on the core's thread. Returns [`NeedsOffload`] if that would take too long.
 pub(crate) fn check_now<'a>(
     inspector: &RefCell<Inspector>,
     settings: &TopicSettings,
@@ -66,8 +68,9 @@ pub(crate) fn check_now<'a>(
         return Err(TakesLong { summary: None });
     }
     let mut inspector = inspector.borrow_mut();
-    let here = Limits { inflate_bytes_max: limits.inflate_bytes_max.min(INFLATED_HERE_MAX), ..*limits };
-    let summary = match inspector.validate(batch, &here) {
+    let inline_limits =
+        Limits { inflate_bytes_max: limits.inflate_bytes_max.min(INFLATED_HERE_MAX), ..*limits };
+    let summary = match inspector.validate(batch, &inline_limits) {
         Ok(summary) => summary,
         Err(BatchError::Inflate(InflateError::TooLarge { max })) if max < limits.inflate_bytes_max => {
             return Err(TakesLong { summary: None });
@@ -87,7 +90,7 @@ pub(crate) fn check_now<'a>(
     Ok(batch.map(|batch| Checked::new(batch, summary.patch)))
 }
 
-/// Checks the rest, beside the core.
+/// Validates and recompresses a batch on a background thread.
 pub(crate) async fn check_aside<'a, R: Runtime>(
     core: &Core<R>,
     settings: &TopicSettings,
@@ -98,14 +101,14 @@ pub(crate) async fn check_aside<'a, R: Runtime>(
     thread_local! {
         static INSPECTOR: RefCell<Inspector> = RefCell::default();
     }
-    let place = core.aside.place(batch.len()).await;
+    let reservation = core.aside.place(batch.len()).await;
     let mut copy = Vec::with_capacity(batch.len());
     for part in batch.chunks(COPIED_AT_ONCE) {
         let work = core.begin_work();
         copy.extend_from_slice(part);
         core.fair(work).await;
     }
-    // Others may have been appended while it waited, with a later time.
+    // Read the clock again, because batches with later timestamps may have been appended during the wait.
     let limits = Limits { now: core.now().wall, ..*limits };
     let compression = settings.compression;
     let work = move || {
@@ -122,7 +125,7 @@ pub(crate) async fn check_aside<'a, R: Runtime>(
         })
     };
     let (changed, patch) = core.runtime.aside(work).await?;
-    drop(place);
+    drop(reservation);
     Ok(Checked::new(changed.map_or(Cow::Borrowed(batch), Cow::Owned), patch))
 }
 

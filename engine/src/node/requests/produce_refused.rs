@@ -1,7 +1,8 @@
-//! A Produce request above `socket.request.max.bytes`: its client is told that the message is too large. Kafka closes
-//! the connection, and the client sends the same again until its time is up.
+//! Responds with MESSAGE_TOO_LARGE to a Produce request that exceeds `socket.request.max.bytes`. Kafka closes the
+//! connection instead, which makes the client resend the request until it times out.
 //!
-//! Only its beginning is here. That suffices where it has one batch, as every request so large does.
+//! Only a prefix of the request is available. That is enough for a request with a single batch, which is how clients
+//! send requests of this size.
 
 use std::borrow::Cow;
 
@@ -14,10 +15,11 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::Piece;
 use crate::node::connection::reply::Reply;
 
-/// What may follow the batch: the tagged fields of a partition, a topic and the request, none of which exist.
+/// The bytes that may follow the batch: the empty tagged fields of the partition, the topic and the request.
 const BEHIND_BYTES_MAX: usize = 3;
 
-/// The answer to the request of `len` bytes that begins so. `None` if it has none, or another form.
+/// Builds the error response to a request of `len` bytes that begins with `start`. Returns `None` unless it is a
+/// single-batch Produce request that expects a response.
 pub(crate) fn answer<R: Runtime>(
     start: &[u8],
     len: usize,
@@ -33,19 +35,19 @@ pub(crate) fn answer<R: Runtime>(
     r.string(shape).ok()?;
     let acks = r.i16().ok()?;
     r.i32().ok()?;
-    let one = |count: Result<Option<u32>, _>| (count.ok()? == Some(1)).then_some(());
-    one(r.count(1, shape))?;
+    let expect_one = |count: Result<Option<u32>, _>| (count.ok()? == Some(1)).then_some(());
+    expect_one(r.count(1, shape))?;
     let (name, id) = match version {
         13.. => ("", r.uuid().ok()?),
         _ => (r.string(shape).ok()??, Uuid::nil()),
     };
-    one(r.count(1, shape))?;
+    expect_one(r.count(1, shape))?;
     let index = r.i32().ok()?;
     let bytes =
         if shape.flexible { r.uvarint().ok()?.checked_sub(1)? as usize } else { r.i32().ok()? as usize };
-    let behind = len.checked_sub(r.position())?.checked_sub(bytes)?;
-    // One without an answer learns of it as of any other error: its connection is closed.
-    if behind > BEHIND_BYTES_MAX || acks == 0 {
+    let trailing = len.checked_sub(r.position())?.checked_sub(bytes)?;
+    // With acks=0 the error is signalled like any other, by closing the connection.
+    if trailing > BEHIND_BYTES_MAX || acks == 0 {
         return None;
     }
     let mut writer = out.buffers().writer();
@@ -57,7 +59,7 @@ pub(crate) fn answer<R: Runtime>(
         index,
         error_code: ErrorCode::MessageTooLarge,
         base_offset: -1,
-        error_message: Some(Cow::Owned(format!("the request has {len} bytes: see socket.request.max.bytes"))),
+        error_message: Some(Cow::Owned(format!("request of {len} bytes exceeds socket.request.max.bytes"))),
         ..PartitionResponse::default()
     });
     results.finish(&ResponseEnd::default());

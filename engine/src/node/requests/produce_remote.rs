@@ -1,7 +1,7 @@
-//! The part of a Produce that other cores do.
+//! Forwards produced batches to the cores that own their partitions.
 //!
-//! The answer is encoded at once, with holes where other cores' results belong: a partition's result has
-//! a fixed shape, so each is filled in as its mail comes back, and the answer leaves with the last.
+//! The response is encoded immediately, with placeholders for the remote results. A partition result has a fixed
+//! layout, so each is overwritten in place when its core replies. The response is sent after the last reply.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -23,19 +23,19 @@ use crate::node::measure::counters::Reason;
 use crate::node::purgatory::produce::{AppendSink, Lacks, Taken, Then};
 use crate::shard::{AppendError, Appended};
 
-/// The number that stands for everything appended on the connection's own core.
+/// The part number that represents all appends on the connection's own core.
 const LOCAL_PART: u32 = u32::MAX;
 
-/// A hole in the answer.
+/// A placeholder in the response for a result from another core.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RemotePart {
-    /// Where the partition's result begins in the answer's bytes.
+    /// The byte position of the partition's result in the encoded response.
     pub(crate) position: usize,
-    /// The broker's time if the topic stores it, else −1.
+    /// The log append time in milliseconds, or -1 if the topic uses `CreateTime`.
     pub(crate) append_time: i64,
 }
 
-/// A batch, its partition, and what lets it in if it belongs to a transaction.
+/// A partition, its batch and, if the batch is transactional, its verification.
 type Batch = (PartitionKey, Bytes, Option<Verification>);
 
 /// Batches of one request that belong to other cores.
@@ -50,21 +50,21 @@ impl Remote {
         self.parts.is_empty()
     }
 
-    /// Takes a batch, once there is room for mail to its core.
+    /// Adds a batch, after waiting for mailbox capacity towards the owning core.
     pub(crate) async fn add<R: Runtime>(
         &mut self,
         core: &Core<R>,
-        at: CoreId,
+        owner: CoreId,
         batch: Batch,
         part: RemotePart,
     ) {
-        core.mailbox.until_space(at).await;
-        self.batches.push((at, batch));
+        core.mailbox.until_space(owner).await;
+        self.batches.push((owner, batch));
         self.parts.push(part);
     }
 
-    /// Sends the batches; the answer follows when all are done.
-    #[expect(clippy::too_many_arguments, reason = "it ends a request, and these are all that is left of one")]
+    /// Sends the batches to their cores. The response is sent when all local and remote appends have completed.
+    #[expect(clippy::too_many_arguments, reason = "takes over all remaining state of the request")]
     pub(crate) fn send<R: Runtime>(
         self,
         core: &Core<R>,
@@ -72,8 +72,8 @@ impl Remote {
         slot: Option<Slot>,
         version: i16,
         writer: Writer,
-        taken: &Taken,
-        refused: bool,
+        local_appends: &Taken,
+        has_errors: bool,
     ) {
         let parts = self.parts.len() as u32;
         let pending = Rc::new(Pending {
@@ -84,29 +84,29 @@ impl Remote {
             arrived: out.arrived(),
             head: RefCell::new(writer.into_head()),
             parts: self.parts,
-            left: Cell::new(parts + u32::from(!taken.is_empty())),
-            refused: Cell::new(refused),
+            left: Cell::new(parts + u32::from(!local_appends.is_empty())),
+            refused: Cell::new(has_errors),
         });
         let op = core.mailbox.expect(pending.clone(), parts);
-        for (part, (at, (key, batch, verification))) in (0..).zip(self.batches) {
-            let append = Append { op, part, acks: taken.acks(), key, batch, verification };
-            core.mailbox.send(at, Mail::Append(append));
+        for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
+            let append = Append { op, part, acks: local_appends.acks(), key, batch, verification };
+            core.mailbox.send(owner, Mail::Append(append));
         }
-        if !taken.is_empty() {
+        if !local_appends.is_empty() {
             let local = Appended {
                 base_offset: Offset::ZERO,
                 end: Offset::ZERO,
                 log_start: Offset::ZERO,
                 first_time: None,
-                ticket: taken.ticket(),
+                ticket: local_appends.ticket(),
                 leader_epoch: LeaderEpoch::default(),
             };
-            core.acknowledge(taken, core.monotonic(), Then::Part(pending, LOCAL_PART, local));
+            core.acknowledge(local_appends, core.monotonic(), Then::Part(pending, LOCAL_PART, local));
         }
     }
 }
 
-/// A request that waits for other cores.
+/// A Produce request that is waiting for results from other cores.
 struct Pending<R: Runtime> {
     runtime: R,
     out: Rc<Outbox<Piece<R>>>,
@@ -120,17 +120,17 @@ struct Pending<R: Runtime> {
 }
 
 impl<R: Runtime> AppendSink for Pending<R> {
-    fn appended(&self, part: u32, result: Result<Appended, AppendError>, lacks: &Lacks) {
+    fn appended(&self, part: u32, result: Result<Appended, AppendError>, failures: &Lacks) {
         if part == LOCAL_PART && result.is_err() {
-            // Its own core's journal failed after this part was told to be accepted.
+            // The local journal failed after the local batches were already encoded as successful.
             self.out.close(Reason::Offline);
         } else if part != LOCAL_PART {
             self.fill(self.parts[part as usize], &result);
         }
-        for (place, lack) in lacks {
-            // Another core does not know where the result of its part is.
-            let place = self.parts.get(part as usize).map_or(*place as usize, |part| part.position);
-            self.put(place + size_of::<i32>(), &lack.code().code().to_be_bytes());
+        for (position, failure) in failures {
+            // Other cores do not know positions in the response, so use the one stored for the part.
+            let position = self.parts.get(part as usize).map_or(*position as usize, |part| part.position);
+            self.put(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
         }
         if result.is_err() {
             self.refused.set(true);

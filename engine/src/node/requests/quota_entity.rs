@@ -1,4 +1,4 @@
-//! What the APIs of quotas share: whom a quota is for, in Kafka's words.
+//! Shared by the quota APIs: converts quota entities to and from their wire format.
 
 use std::borrow::Cow;
 
@@ -12,12 +12,12 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// The longest name, in bytes.
+/// The maximum length of an entity name, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// The part of an entity that a word names.
-pub(crate) fn part<'a>(entity: &'a QuotaEntity, word: &str) -> Option<&'a Option<Quoted>> {
-    match word {
+/// Returns the entity's component of the given type, or `None` if the type is unknown.
+pub(crate) fn part<'a>(entity: &'a QuotaEntity, entity_type: &str) -> Option<&'a Option<Quoted>> {
+    match entity_type {
         USER => Some(&entity.user),
         CLIENT_ID => Some(&entity.client_id),
         IP => Some(&entity.ip),
@@ -25,25 +25,25 @@ pub(crate) fn part<'a>(entity: &'a QuotaEntity, word: &str) -> Option<&'a Option
     }
 }
 
-/// An entity by its parts, each a word and a name; none is the default.
+/// Parses an entity from (type, name) pairs. A name of `None` selects the default for that type.
 pub(crate) fn parse<'a>(
     parts: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<QuotaEntity, Fault> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let mut entity = QuotaEntity::default();
-    for (word, name) in parts {
-        let slot = match word {
+    for (entity_type, name) in parts {
+        let slot = match entity_type {
             USER => &mut entity.user,
             CLIENT_ID => &mut entity.client_id,
             IP => &mut entity.ip,
-            "" => return invalid("an entity type is empty".to_owned()),
+            "" => return invalid("entity type must not be empty".to_owned()),
             other => return invalid(format!("Unhandled client quota entity type: {other:.249}")),
         };
         if slot.is_some() {
-            return invalid(format!("entity type {word} is named twice"));
+            return invalid(format!("duplicate entity type {entity_type}"));
         }
         if name.is_some_and(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
-            return invalid(format!("Empty {word} not supported"));
+            return invalid(format!("Empty {entity_type} not supported"));
         }
         *slot = Some(name.map_or(Quoted::Default, |name| Quoted::Name(name.to_owned())));
     }
@@ -61,15 +61,15 @@ pub(crate) fn parse<'a>(
     }
 }
 
-/// Its parts, as answers have them.
+/// Converts an entity to its wire format.
 pub(crate) fn told(entity: &QuotaEntity) -> Vec<Entity<'static>> {
     let parts = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
-    let told = |(word, part): (&'static str, &Option<Quoted>)| {
+    let convert = |(entity_type, part): (&'static str, &Option<Quoted>)| {
         let entity_name = match part.as_ref()? {
             Quoted::Default => None,
             Quoted::Name(name) => Some(Cow::Owned(name.clone())),
         };
-        Some(Entity { entity_type: Cow::Borrowed(word), entity_name })
+        Some(Entity { entity_type: Cow::Borrowed(entity_type), entity_name })
     };
-    parts.into_iter().filter_map(told).collect()
+    parts.into_iter().filter_map(convert).collect()
 }

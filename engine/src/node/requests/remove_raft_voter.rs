@@ -1,4 +1,4 @@
-//! RemoveRaftVoter (81): a broker votes on the metadata no more, and follows them.
+//! RemoveRaftVoter (81): turns a voter in the metadata quorum into an observer.
 
 use wire::ErrorCode;
 use wire::remove_raft_voter::{Request, Response};
@@ -24,10 +24,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let timeout = ChangeTimeout::DEFAULT;
     let changed = change_voters(call.core, request.cluster_id, timeout, move |_, mut voters| {
         if !voters.contains(&key) {
-            return Err((ErrorCode::VoterNotFound, format!("no broker {id} with this directory votes")));
+            return Err((
+                ErrorCode::VoterNotFound,
+                format!("broker {id} with this directory ID is not a voter"),
+            ));
         }
         if voters.len() == 1 {
-            return Err((ErrorCode::InvalidRequest, format!("broker {id} alone votes: it stays")));
+            return Err((
+                ErrorCode::InvalidRequest,
+                format!("cannot remove broker {id}: it is the only voter"),
+            ));
         }
         voters.retain(|voter| *voter != key);
         Ok(voters)

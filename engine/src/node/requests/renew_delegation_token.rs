@@ -1,4 +1,4 @@
-//! RenewDelegationToken (39): a token holds for longer (KIP-48).
+//! RenewDelegationToken (39): extends a token's expiry time (KIP-48).
 
 use wire::renew_delegation_token::{Request, Response};
 
@@ -9,10 +9,10 @@ use crate::security::TokenChange;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
-    let end = delegation::change(&call, request.hmac, TokenChange::Renew(request.renew_period_ms)).await;
+    let expiry = delegation::change(&call, request.hmac, TokenChange::Renew(request.renew_period_ms)).await;
     call.answer(&Response {
-        error_code: end.err().unwrap_or_default(),
-        expiry_timestamp_ms: end.unwrap_or(-1),
+        error_code: expiry.err().unwrap_or_default(),
+        expiry_timestamp_ms: expiry.unwrap_or(-1),
         ..Response::default()
     });
     Ok(())

@@ -1,4 +1,5 @@
-//! SaslAuthenticate (36): a client says who it is. One that is not is answered late, and hung up on.
+//! SaslAuthenticate (36): runs the SASL exchange. On failure, the broker delays its response and then closes the
+//! connection.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -21,7 +22,7 @@ use crate::node::core::Core;
 use crate::node::process::Node;
 use crate::security::{Book, LoginError, Said, live_hmac};
 
-/// What logins through one listener are checked against.
+/// The credentials that clients of one listener are authenticated against.
 struct Ledger<'a> {
     image: &'a Image,
     security: &'a ListenerSecurity,
@@ -39,19 +40,19 @@ impl Ledger<'_> {
 
 impl Book for Ledger<'_> {
     fn is_password(&self, user: &str, password: &str) -> bool {
-        // Whoever does not exist is compared too, and takes as long.
-        let known = self.security.passwords.get(user);
-        let held = known.map_or("", |held| &held.0);
-        let same = auth::is_same_secret(held.as_bytes(), password.as_bytes());
-        known.is_some() && same
+        // Compare even for an unknown user, so that timing does not reveal which users exist.
+        let stored = self.security.passwords.get(user);
+        let expected = stored.map_or("", |expected| &expected.0);
+        let same = auth::is_same_secret(expected.as_bytes(), password.as_bytes());
+        stored.is_some() && same
     }
 
     fn credential(&self, hash: Hash, user: &str, is_token: bool) -> Credential {
-        let known = match is_token {
+        let stored = match is_token {
             true => self.live_token(user).map(|token| &token.credentials[hash as usize]),
             false => self.image.credentials().get(&CredentialKey { user: user.to_owned(), hash }),
         };
-        known
+        stored
             .cloned()
             .unwrap_or_else(|| Credential::of_nobody(hash, self.node.clients.secret.as_bytes(), user))
     }
@@ -61,7 +62,8 @@ impl Book for Ledger<'_> {
         let mut claims = auth::token::verify(token, self.keys, rules, self.now_ms);
         match &mut claims {
             Err(TokenError::UnknownKey) => _ = self.node.clients.keys_missed.fetch_add(1, Ordering::Relaxed),
-            // It counts only because clocks may differ: so does its login.
+            // The token was accepted only because of the clock skew allowance, so give its session the same
+            // allowance.
             Ok(claims) if claims.expires_ms <= self.now_ms => claims.expires_ms += rules.skew_seconds * 1000,
             _ => {}
         }
@@ -87,9 +89,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Ok(());
     }
     match hear(call.core, call.session, request.auth_bytes) {
-        Ok((said, lifetime)) => {
+        Ok((step, lifetime)) => {
             call.answer(&Response {
-                auth_bytes: Cow::Owned(said.answer),
+                auth_bytes: Cow::Owned(step.answer),
                 session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
                 ..Response::default()
             });
@@ -107,18 +109,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
 }
 
-/// The mechanism's own words, as clients of old send them: each behind its length, and without a request around it.
+/// Handles a raw SASL message, which clients send after SaslHandshake v0 with a length prefix and no request header.
 pub(crate) async fn serve_raw<R: Runtime>(
     core: &Rc<Core<R>>,
     session: &mut Session<R>,
-    words: &[u8],
+    message: &[u8],
     out: &Outbox<Piece<R>>,
 ) -> Result<(), Refused> {
-    match hear(core, session, words) {
-        Ok((said, _)) => {
+    match hear(core, session, message) {
+        Ok((step, _)) => {
             let mut writer = out.buffers().writer();
             let frame = writer.begin_frame();
-            writer.raw(&said.answer);
+            writer.raw(&step.answer);
             writer.end_frame(frame);
             out.reply(Reply::new(writer));
             Ok(())
@@ -130,35 +132,35 @@ pub(crate) async fn serve_raw<R: Runtime>(
     }
 }
 
-/// Takes what the client says: the answer, and for how long its login holds; zero is as long as its connection.
+/// Processes one SASL message. Returns the server's reply and the session lifetime, where zero means no expiry.
 fn hear<R: Runtime>(
     core: &Rc<Core<R>>,
     session: &mut Session<R>,
-    words: &[u8],
+    message: &[u8],
 ) -> Result<(Said, Duration), LoginError> {
     let node = &core.node;
     let (catalog, now) = (core.catalog(), core.now());
     let security = &node.settings.security.listeners[session.listener];
     let keys = node.clients.keys(session.listener);
-    let ledger = Ledger { image: catalog.image(), security, keys: &keys, node, now_ms: now.wall.0 };
+    let credentials = Ledger { image: catalog.image(), security, keys: &keys, node, now_ms: now.wall.0 };
     let nonce = core.runtime.random_id().simple().to_string();
     let login = session.login.as_mut().ok_or(LoginError::NoMechanism)?;
-    let said = login.hear(words, &ledger, &nonce)?;
-    let Some(done) = &said.done else { return Ok((said, Duration::ZERO)) };
-    let of_token =
+    let step = login.hear(message, &credentials, &nonce)?;
+    let Some(done) = &step.done else { return Ok((step, Duration::ZERO)) };
+    let token_lifetime =
         done.expires_ms.map(|at| Duration::from_millis(at.saturating_sub(now.wall.0).max(1) as u64));
-    let of_listener =
+    let listener_lifetime =
         login.mechanism().and_then(|mechanism| security.reauthenticate.get(&mechanism).copied());
-    let lifetime = [of_listener, of_token].into_iter().flatten().min();
-    let mut who = done.who(session.peer.ip());
-    who.until = lifetime.map(|lifetime| core.monotonic().after(lifetime));
-    tracing::debug!(target: "audit", principal = &*who.principal, address = %who.address, "logged in");
-    session.who = Rc::new(who);
+    let lifetime = [listener_lifetime, token_lifetime].into_iter().flatten().min();
+    let mut caller = done.who(session.peer.ip());
+    caller.until = lifetime.map(|lifetime| core.monotonic().after(lifetime));
+    tracing::debug!(target: "audit", principal = &*caller.principal, address = %caller.address, "logged in");
+    session.who = Rc::new(caller);
     core.counters.logins.add(1);
-    Ok((said, lifetime.unwrap_or_default()))
+    Ok((step, lifetime.unwrap_or_default()))
 }
 
-/// Takes note of a login that failed, and lets time pass: who guesses passwords has few tries.
+/// Counts and audits a failed authentication, then sleeps to slow down password guessing.
 pub(super) async fn refused<R: Runtime>(core: &Core<R>, session: &Session<R>) {
     core.counters.logins_refused.add(1);
     let attempt = session.login.as_ref().map_or("", |login| login.attempt());

@@ -1,11 +1,11 @@
-//! The served keys: what ApiVersions names.
+//! The API keys that the broker supports.
 //!
-//! Versions stand in `wire::ApiKey`. A key or version that is not served closes the connection, as
-//! Kafka does; ApiVersions alone is answered at any version.
+//! `wire::ApiKey` defines the version ranges. As in Kafka, an unsupported key or version closes the connection,
+//! except that ApiVersions gets a response at any version.
 
 use wire::ApiKey;
 
-/// The keys that are served: what ApiVersions names, and what [`Handler`] has an arm for.
+/// The API keys that ApiVersions advertises. The request handler must dispatch each of them.
 pub(crate) const SERVED: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::Fetch,

@@ -15,7 +15,7 @@ use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     let request: Request<'_> = call.decode()?;
     Refused::above(ITEMS_PER_REQUEST_MAX, request.assignments.len())?;
-    let ask = SyncAsk {
+    let command = SyncAsk {
         who: MemberRef {
             group: request.group_id.to_owned(),
             generation: request.generation_id,
@@ -30,14 +30,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             .map(|a| (a.member_id.to_owned(), Bytes::copy_from_slice(a.assignment)))
             .collect(),
     };
-    let may = call.permit().group(Operation::Read, request.group_id);
-    let answered = match may {
-        Ok(()) => group::ask(call.core, request.group_id, Ask::Sync(ask)).await,
+    let authorized = call.permit().group(Operation::Read, request.group_id);
+    let outcome = match authorized {
+        Ok(()) => group::ask(call.core, request.group_id, Ask::Sync(command)).await,
         Err(code) => Err(code),
     };
-    let synced = match answered {
-        Ok(Answer::Sync(answer)) => answer.map_err(group::of_group),
-        Ok(other) => unreachable!("a sync is answered with {other:?}"),
+    let synced = match outcome {
+        Ok(Answer::Sync(result)) => result.map_err(group::of_group),
+        Ok(other) => unreachable!("unexpected coordinator response to SyncGroup: {other:?}"),
         Err(code) => Err(code),
     };
     let response = match synced {

@@ -1,4 +1,5 @@
-//! How long a client rests that took more than its quota: it is answered at once, told so, and not heard until then (KIP-219).
+//! Enforces client quotas. An over-quota client gets an immediate response with `throttle_time_ms`, and its
+//! connection is then muted for that time (KIP-219).
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -13,10 +14,10 @@ use crate::metadata::Quotas;
 use crate::node::core::Core;
 use crate::security::{Limits, Quota};
 
-/// How often one who rests is looked at, for the broker may stop, or its quota change.
+/// How often a throttled connection checks for a broker shutdown or a quota change.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// The quotas of one connection; nothing while the cluster has none.
+/// The quota state of one connection. Empty while the cluster has no quotas.
 #[derive(Default)]
 pub(crate) struct Throttle(Option<Box<Held>>);
 
@@ -25,32 +26,33 @@ struct Held {
     quotas: Arc<Quotas>,
     limits: Limits,
     rests_until: Instant,
-    /// It has fetched, and so was told of any rest.
+    /// Whether the connection has fetched before, and so has been notified of any throttling.
     has_fetched: bool,
 }
 
 impl Throttle {
-    /// Whether [`Throttle::begin`] has anything to do.
+    /// Returns whether [`Throttle::begin`] must be called before a request.
     pub(crate) fn is_needed<R: Runtime>(&self, core: &Core<R>) -> bool {
         self.0.is_some() || !core.catalog().image().quotas().is_empty()
     }
 
-    /// Whether the time of the next request may count: before the first one its limits are not known.
+    /// Returns whether to measure the next request's processing time. Before the first request the client's limits
+    /// are unknown, so it is measured if the cluster has any quota.
     pub(crate) fn is_timed<R: Runtime>(&self, core: &Core<R>) -> bool {
         if self.0.is_some() { self.rate(Quota::Requests).is_some() } else { self.is_needed(core) }
     }
 
-    /// A request has come: finds the limits of whoever asks, and lets it rest first if it has to.
+    /// Resolves the client's quotas at the start of a request and waits until any throttle time has elapsed.
     pub(crate) async fn begin<R: Runtime>(&mut self, core: &Core<R>, user: &str, client_id: &str) {
         loop {
             self.renew(core, user, client_id);
-            let rest = self.rest(core);
-            if rest.is_zero() || core.is_stopping() {
+            let delay = self.rest(core);
+            if delay.is_zero() || core.is_stopping() {
                 break;
             }
-            core.runtime.sleep(rest.min(LOOK_EVERY)).await;
+            core.runtime.sleep(delay.min(LOOK_EVERY)).await;
         }
-        // What a request took is known only after its answer, so the next answer tells of it.
+        // A request's processing time is known only after it is handled, so the next response reports the throttling.
         self.take(core, Quota::Requests, 0.0);
     }
 
@@ -60,69 +62,71 @@ impl Throttle {
         if self
             .0
             .as_ref()
-            .is_some_and(|held| Arc::ptr_eq(&held.quotas, quotas) && held.client_id == client_id)
+            .is_some_and(|state| Arc::ptr_eq(&state.quotas, quotas) && state.client_id == client_id)
         {
             return;
         }
         let limits = core.node.clients.meters.limits(quotas, user, client_id);
-        let same = self
+        let unchanged = self
             .0
             .take()
-            .filter(|held| Quota::ALL.iter().all(|&quota| held.limits.rate(quota) == limits.rate(quota)));
-        let (rests_until, has_fetched) =
-            same.map_or((Instant(0), false), |held| (held.rests_until, held.has_fetched));
-        let held = Held {
+            .filter(|state| Quota::ALL.iter().all(|&quota| state.limits.rate(quota) == limits.rate(quota)));
+        let (throttled_until, has_fetched) =
+            unchanged.map_or((Instant(0), false), |state| (state.rests_until, state.has_fetched));
+        let state = Held {
             client_id: client_id.to_owned(),
             quotas: quotas.clone(),
             limits,
-            rests_until,
+            rests_until: throttled_until,
             has_fetched,
         };
-        self.0 = (!quotas.is_empty()).then(|| Box::new(held));
+        self.0 = (!quotas.is_empty()).then(|| Box::new(state));
     }
 
     fn rest<R: Runtime>(&self, core: &Core<R>) -> Duration {
-        self.0.as_ref().map_or(Duration::ZERO, |held| held.rests_until.since(core.monotonic()))
+        self.0.as_ref().map_or(Duration::ZERO, |state| state.rests_until.since(core.monotonic()))
     }
 
-    /// How long the client rests from now on, for its answer.
+    /// Returns the remaining throttle time, for the response's `throttle_time_ms`.
     pub(crate) fn rest_ms<R: Runtime>(&self, core: &Core<R>) -> i32 {
         i32::try_from(self.rest(core).as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// How much it may take a second, if there is a limit.
+    /// Returns the client's limit per second for `quota`, if it has one.
     pub(crate) fn rate(&self, quota: Quota) -> Option<f64> {
         self.0.as_ref()?.limits.rate(quota)
     }
 
-    /// Takes an amount, which may be 0, from a quota: whether the client has to rest for that one.
+    /// Records usage, which may be 0, and throttles the connection if `quota` is exceeded. Returns whether it is.
     pub(crate) fn take<R: Runtime>(&mut self, core: &Core<R>, quota: Quota, amount: f64) -> bool {
-        let Some(held) = &mut self.0 else { return false };
+        let Some(state) = &mut self.0 else { return false };
         let now = core.monotonic();
-        let rest = held.limits.take(quota, now, amount);
-        core.counters.throttled.add((!rest.is_zero()).into());
-        held.rests_until = held.rests_until.max(now.after(rest));
-        !rest.is_zero()
+        let delay = state.limits.take(quota, now, amount);
+        core.counters.throttled.add((!delay.is_zero()).into());
+        state.rests_until = state.rests_until.max(now.after(delay));
+        !delay.is_zero()
     }
 
-    /// Whether a fetch gets nothing: the first of a connection, while its user owes something. Else a new connection would spare
-    /// it the rest.
+    /// Returns whether a fetch must get an empty response. This applies to a connection's first fetch while the
+    /// client is over its quota, so that reconnecting cannot bypass throttling.
     pub(crate) fn withholds_records<R: Runtime>(&mut self, core: &Core<R>) -> bool {
-        let is_first = self.0.as_mut().is_some_and(|held| !std::mem::replace(&mut held.has_fetched, true));
+        let is_first = self.0.as_mut().is_some_and(|state| !std::mem::replace(&mut state.has_fetched, true));
         is_first && self.take(core, Quota::Fetch, 0.0)
     }
 
-    /// Takes partitions that are to be created or deleted, however many, unless earlier ones are owed for (KIP-599).
+    /// Charges partition creations or deletions to the controller mutation quota (KIP-599). A request of any size is
+    /// admitted unless earlier requests have exhausted the quota.
     ///
     /// # Errors
-    /// What a client is told then that `can_be_refused`; older ones only rest.
+    /// Returns THROTTLING_QUOTA_EXCEEDED if the quota is exhausted and `can_reject` is set. Older clients do not
+    /// support this error and are only throttled.
     pub(crate) fn mutate<R: Runtime>(
         &mut self,
         core: &Core<R>,
         partitions: usize,
-        can_be_refused: bool,
+        can_reject: bool,
     ) -> Result<(), Fault> {
-        if partitions > 0 && self.take(core, Quota::Mutations, 0.0) && can_be_refused {
+        if partitions > 0 && self.take(core, Quota::Mutations, 0.0) && can_reject {
             return Err((
                 ErrorCode::ThrottlingQuotaExceeded,
                 "The throttling quota has been exceeded.".to_owned(),
@@ -132,15 +136,15 @@ impl Throttle {
         Ok(())
     }
 
-    /// Takes from a quota without a rest: the next request that needs it finds what is owed.
+    /// Records usage without throttling. Any excess throttles the next request that uses this quota.
     pub(crate) fn charge<R: Runtime>(&self, core: &Core<R>, quota: Quota, amount: f64) {
-        if let Some(held) = &self.0 {
-            held.limits.take(quota, core.monotonic(), amount);
+        if let Some(state) = &self.0 {
+            state.limits.take(quota, core.monotonic(), amount);
         }
     }
 }
 
-/// Drives work on a request, and counts how long the core was busy with it: what it waits for counts for nobody.
+/// Runs `work` and measures how long the core spends polling it. Time spent waiting is not counted.
 pub(crate) async fn timed<R: Runtime, T>(core: &Core<R>, work: impl Future<Output = T>) -> (T, Duration) {
     let (mut work, mut busy) = (std::pin::pin!(work), Duration::ZERO);
     std::future::poll_fn(|cx| {

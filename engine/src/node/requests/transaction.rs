@@ -1,4 +1,4 @@
-//! What the APIs of transactions share: their coordinator's refusals as Kafka's codes.
+//! Shared by the transaction APIs: maps transaction coordinator errors to Kafka error codes.
 
 use wire::ErrorCode;
 
@@ -6,16 +6,16 @@ use super::{errors, group};
 use crate::node::transactions::run::Refusal;
 use crate::txn::TransactionError;
 
-/// What a client is told when a transaction is not as it asked for.
-pub(crate) fn of_refusal(refusal: &Refusal) -> ErrorCode {
-    match refusal {
+/// Returns the error code for a failed transaction operation.
+pub(crate) fn of_refusal(failure: &Refusal) -> ErrorCode {
+    match failure {
         Refusal::Transaction(error) => of_transaction(*error),
         Refusal::Unready(unready) => group::of_unready(*unready),
         Refusal::Control(error) => errors::of_control(error).0,
     }
 }
 
-/// What a client is told when the coordinator of its transaction refuses.
+/// Returns the error code for a request that the transaction coordinator rejected.
 pub(crate) fn of_transaction(error: TransactionError) -> ErrorCode {
     match error {
         TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
@@ -33,7 +33,8 @@ pub(crate) fn of_transaction(error: TransactionError) -> ErrorCode {
     }
 }
 
-/// The same for a client that may be older than PRODUCER_FENCED, which came with version `since` of its request.
+/// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH if `version` is older than `since`, the API version that
+/// introduced PRODUCER_FENCED.
 pub(crate) fn known(code: ErrorCode, version: i16, since: i16) -> ErrorCode {
     if code == ErrorCode::ProducerFenced && version < since { ErrorCode::InvalidProducerEpoch } else { code }
 }

@@ -1,4 +1,5 @@
-//! TxnOffsetCommit (28): offsets that count once the transaction is committed. Newer producers do not say before that they commit any.
+//! TxnOffsetCommit (28): writes offsets that take effect when the transaction commits. From version 5, producers do
+//! not send AddOffsetsToTxn first.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -18,13 +19,13 @@ use crate::node::cluster::word::Confirm;
 use crate::node::core::Core;
 use crate::txn::Producer;
 
-/// The first version whose topics have ids, and whose clients know STALE_MEMBER_EPOCH.
+/// The first version that supports topic IDs and STALE_MEMBER_EPOCH.
 const VERSION_WITH_IDS: i16 = 6;
 
-/// The first that makes the offsets part of the transaction.
+/// The first version that implicitly adds the offsets partition to the transaction.
 const VERSION_THAT_ADDS: i16 = 5;
 
-/// The first whose clients know TRANSACTION_ABORTABLE.
+/// The first version that supports TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 4;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -32,22 +33,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let request: Request<'_> = call.decode()?;
     Refused::above_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    let refused = permit
+    let denied = permit
         .transactional_id(Operation::Write, request.transactional_id)
         .and_then(|()| permit.group(Operation::Read, request.group_id))
         .err();
     let mut offsets = Vec::new();
-    // The verdict on each partition; `None` waits for the coordinator's.
-    let mut verdicts: Vec<Option<ErrorCode>> = Vec::new();
-    let mut pace = Pace::begin(call.core);
+    // One entry per partition. `None` means that the coordinator determines the result.
+    let mut early_errors: Vec<Option<ErrorCode>> = Vec::new();
+    let mut pacer = Pace::begin(call.core);
     for topic in &request.topics {
-        let name = refused.map_or_else(|| name_of(&catalog, topic, version), Err);
+        let name = denied.map_or_else(|| name_of(&catalog, topic, version), Err);
         let name = name.and_then(|name| permit.topic(Operation::Read, name).map(|()| name));
         for partition in &topic.partitions {
-            pace.step().await;
+            pacer.step().await;
             let index = partition.partition_index;
             let found = name.and_then(|name| named::find(&catalog, name, index).map(|_| name));
-            verdicts.push(found.err());
+            early_errors.push(found.err());
             offsets.extend(found.ok().map(|name| CommitOffset {
                 topic: name.to_owned(),
                 partition: index,
@@ -58,7 +59,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     }
     let codes = if offsets.is_empty() { Vec::new() } else { commit(&call, &request, offsets).await };
-    let mut code = group::each_verdict(verdicts, codes);
+    let mut code = group::each_verdict(early_errors, codes);
     let topics = request.topics.iter().map(|topic| TopicResult {
         name: Cow::Borrowed(topic.name),
         topic_id: topic.topic_id,
@@ -87,15 +88,15 @@ async fn commit<R: Runtime>(
     offsets: Vec<CommitOffset>,
 ) -> Vec<ErrorCode> {
     let (version, count) = (call.version(), offsets.len());
-    let refused = |code| vec![code; count];
-    let Place { partition, core: at } = match group::coordinator_of(call.core, request.group_id) {
-        Ok(place) => place,
-        Err(unready) => return refused(group::of_unready(unready)),
+    let fail_all = |code| vec![code; count];
+    let Place { partition, core: owner } = match group::coordinator_of(call.core, request.group_id) {
+        Ok(location) => location,
+        Err(unready) => return fail_all(group::of_unready(unready)),
     };
     let adds = version >= VERSION_THAT_ADDS;
     let mut verification = match adds {
         true => Verification::ByEpoch,
-        false => last_known(call.core, at, partition, request.producer_id).await,
+        false => last_known(call.core, owner, partition, request.producer_id).await,
     };
     if adds || call.core.catalog().broker().transactions.verifies_partitions {
         let confirm = Confirm {
@@ -108,10 +109,10 @@ async fn commit<R: Runtime>(
         verification = verification.by(confirmed.coordinator_epoch);
         match confirmed.codes.first() {
             None | Some(ErrorCode::None) => {}
-            Some(code) => return refused(told(*code, version)),
+            Some(code) => return fail_all(told(*code, version)),
         }
     }
-    let ask = CommitAsk {
+    let command = CommitAsk {
         who: MemberRef {
             group: request.group_id.to_owned(),
             generation: request.generation_id,
@@ -127,7 +128,7 @@ async fn commit<R: Runtime>(
         }),
         offsets,
     };
-    match group::ask(call.core, request.group_id, Ask::Commit(ask)).await {
+    match group::ask(call.core, request.group_id, Ask::Commit(command)).await {
         Ok(Answer::Commit(results)) => {
             let code = |result| match group::code(result) {
                 ErrorCode::StaleMemberEpoch if version < VERSION_WITH_IDS => ErrorCode::IllegalGeneration,
@@ -135,28 +136,29 @@ async fn commit<R: Runtime>(
             };
             results.into_iter().map(code).collect()
         }
-        Ok(other) => unreachable!("a commit is answered with {other:?}"),
-        Err(code) => refused(code),
+        Ok(other) => unreachable!("unexpected coordinator response to TxnOffsetCommit: {other:?}"),
+        Err(code) => fail_all(code),
     }
 }
 
-/// What the partition where a group's offsets are kept knows of a producer, before its coordinator is asked.
+/// Captures the producer's state on the group's offsets partition before the transaction coordinator is queried.
 async fn last_known<R: Runtime>(
     core: &Rc<Core<R>>,
-    at: CoreId,
+    owner: CoreId,
     partition: i32,
     producer_id: i64,
 ) -> Verification {
     let topic = core.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
     let Some(topic) = topic else { return Verification::ByEpoch };
     let key = PartitionKey { topic, index: partition };
-    core.call(at, move |core| async move { core.shard.verification_of(key, producer_id) }).await
+    core.call(owner, move |core| async move { core.shard.verification_of(key, producer_id) }).await
 }
 
-/// What a producer is told whose offsets its transaction does not have: it goes on only behind errors that it knows.
+/// Maps a transaction verification error to a code that the producer can handle in this API version.
 fn told(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
-        // The coordinator of the transaction is meant, and this one is right: it tries again.
+        // These errors refer to the transaction coordinator. The producer has reached the correct group coordinator
+        // and only needs to retry.
         ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator => ErrorCode::CoordinatorLoadInProgress,

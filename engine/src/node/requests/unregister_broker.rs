@@ -1,4 +1,4 @@
-//! UnregisterBroker (64): a broker that is gone and holds nothing is forgotten.
+//! UnregisterBroker (64): removes a stopped broker that hosts no replicas from the cluster metadata.
 
 use std::rc::Rc;
 
@@ -21,21 +21,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Ok(());
     }
     let node = NodeId(request.broker_id);
-    let voting = |core: Rc<Core<R>>| async move { core.voting() };
-    let voters = call.core.clone().call(CoreId(0), voting).await;
-    let has_vote = voters.contains(&node);
+    let get_voters = |core: Rc<Core<R>>| async move { core.voting() };
+    let voters = call.core.clone().call(CoreId(0), get_voters).await;
+    let is_voter = voters.contains(&node);
     let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
         match unregister(catalog.image(), node, &voters) {
             Ok(records) => (records, Ok(())),
-            Err(refused) => (Vec::new(), Err(refused)),
+            Err(rejection) => (Vec::new(), Err(rejection)),
         }
     });
     let changed = change.await;
-    if has_vote && matches!(changed, Ok(Ok(()))) {
+    if is_voter && matches!(changed, Ok(Ok(()))) {
         call.core.clone().call(CoreId(0), move |core| async move { core.until_voteless(node).await }).await;
     }
     let outcome = match changed {
-        Ok(left) => left.map_err(|refused| (of_refusal(&refused), refused.message)),
+        Ok(result) => result.map_err(|rejection| (of_refusal(&rejection), rejection.message)),
         Err(error) => Err(of_control(&error)),
     };
     call.did("removed a broker", outcome.is_ok().then_some(node.0));

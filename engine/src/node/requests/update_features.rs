@@ -1,5 +1,5 @@
-//! UpdateFeatures (57): `transaction.version` (KIP-584, KIP-890) and `ringlog.metadata.version`. Any other feature is refused as
-//! Kafka refuses one that it does not know.
+//! UpdateFeatures (57): sets `transaction.version` (KIP-584, KIP-890) or `ringlog.metadata.version`. Other features
+//! are rejected with the error that Kafka uses for an unknown feature.
 
 use wire::ErrorCode;
 use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
@@ -14,7 +14,7 @@ use crate::metadata::{
 };
 use crate::node::requested_change::ChangeTimeout;
 
-/// The kind of update that only raises a level.
+/// The upgrade type that does not allow a downgrade.
 const UPGRADE: i8 = 1;
 
 pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
@@ -27,10 +27,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         return Ok(());
     }
     let outcome = update(&call, &request, version).await;
-    let made = request.feature_updates.iter().filter(|_| outcome.is_ok() && !request.validate_only);
+    let applied = request.feature_updates.iter().filter(|_| outcome.is_ok() && !request.validate_only);
     call.did(
         "altered features",
-        made.map(|update| format!("{}={}", update.feature, update.max_version_level)),
+        applied.map(|update| format!("{}={}", update.feature, update.max_version_level)),
     );
     let (error_code, error_message) = told(outcome);
     let result = |feature: &str| FeatureResult {
@@ -48,7 +48,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Ok(())
 }
 
-/// All updates, or none.
+/// Validates the updates and applies them atomically.
 async fn update<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, version: i16) -> Result<(), Fault> {
     for update in &request.feature_updates {
         check(call.core.catalog().image(), update, version)?;
@@ -77,26 +77,28 @@ async fn update<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, version: 
 
 fn check(image: &Image, update: &FeatureUpdate<'_>, version: i16) -> Result<(), Fault> {
     let (name, level) = (update.feature, update.max_version_level);
-    let refused = |why: String| {
-        Err((ErrorCode::InvalidUpdateVersion, format!("{name:.249} cannot be set to {level}: {why}")))
+    let invalid = |reason: String| {
+        Err((ErrorCode::InvalidUpdateVersion, format!("{name:.249} cannot be set to {level}: {reason}")))
     };
     if name == METADATA_VERSION {
-        let now = metadata_version(image);
-        if !u16::try_from(level).is_ok_and(|level| (now..=METADATA_VERSION_MAX.into()).contains(&level)) {
-            return refused(format!("it is {now}, and can only be raised, up to {METADATA_VERSION_MAX}"));
+        let current = metadata_version(image);
+        if !u16::try_from(level).is_ok_and(|level| (current..=METADATA_VERSION_MAX.into()).contains(&level)) {
+            return invalid(format!(
+                "the current level is {current} and can only be raised, up to {METADATA_VERSION_MAX}"
+            ));
         }
         return Ok(());
     }
     if name != TRANSACTION_VERSION {
-        return refused(format!("the supported features are {TRANSACTION_VERSION} and {METADATA_VERSION}"));
+        return invalid(format!("the supported features are {TRANSACTION_VERSION} and {METADATA_VERSION}"));
     }
     if !(0..=TRANSACTION_VERSION_MAX as i16).contains(&level) {
-        return refused(format!("its levels are 0 to {TRANSACTION_VERSION_MAX}"));
+        return invalid(format!("the supported levels are 0 to {TRANSACTION_VERSION_MAX}"));
     }
-    let may_go_down = if version == 0 { update.allow_downgrade } else { update.upgrade_type != UPGRADE };
-    let now = image.transaction_version();
-    if level < now && !may_go_down {
-        return refused(format!("it is {now}, and the request does not allow a downgrade"));
+    let allows_downgrade = if version == 0 { update.allow_downgrade } else { update.upgrade_type != UPGRADE };
+    let current = image.transaction_version();
+    if level < current && !allows_downgrade {
+        return invalid(format!("the current level is {current} and the request does not allow a downgrade"));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! WriteTxnMarkers (27): a transaction ends in partitions that this broker leads. Here administrators ask it, where one hangs.
+//! WriteTxnMarkers (27): writes transaction markers to partitions that this broker leads. In Ringlog only
+//! administrators use this API, to end a hanging transaction.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -20,26 +21,26 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     Refused::above_items(topics.map(|topic| topic.partition_indexes.len()))?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let is_admin = permit.sees(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
-    let refused = if is_admin { None } else { permit.cluster(Operation::ClusterAction).err() };
+    let denied = if is_admin { None } else { permit.cluster(Operation::ClusterAction).err() };
     let mut markers = Vec::with_capacity(request.markers.len());
-    let mut pace = Pace::begin(call.core);
-    for wanted in &request.markers {
+    let mut pacer = Pace::begin(call.core);
+    for requested in &request.markers {
         let marker = shard::Marker {
-            producer_id: wanted.producer_id,
-            producer_epoch: wanted.producer_epoch,
-            coordinator_epoch: wanted.coordinator_epoch.max(0),
-            committed: wanted.transaction_result,
-            transaction_version: wanted.transaction_version,
+            producer_id: requested.producer_id,
+            producer_epoch: requested.producer_epoch,
+            coordinator_epoch: requested.coordinator_epoch.max(0),
+            committed: requested.transaction_result,
+            transaction_version: requested.transaction_version,
         };
-        let find = |topic: &str, index| match refused {
+        let find = |topic: &str, index| match denied {
             Some(code) => Err(code),
             None => named::find(&catalog, topic, index).map(|(key, _)| key),
         };
-        let named = wanted.topics.iter().flat_map(|t| t.partition_indexes.iter().map(|&i| (t.name, i)));
+        let listed = requested.topics.iter().flat_map(|t| t.partition_indexes.iter().map(|&i| (t.name, i)));
         let mut keys = Vec::new();
-        for (topic, index) in named {
+        for (topic, index) in listed {
             keys.extend(find(topic, index));
-            pace.step().await;
+            pacer.step().await;
         }
         let marked = match marker.producer_id >= 0 && marker.producer_epoch >= 0 {
             true => call.core.mark_here(marker, keys).await,
@@ -48,7 +49,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         let marked: BTreeMap<PartitionKey, ErrorCode> = marked.into_iter().collect();
         call.did(
             "ended a producer's transaction",
-            marked.values().any(|code| !code.is_err()).then_some(wanted.producer_id),
+            marked.values().any(|code| !code.is_err()).then_some(requested.producer_id),
         );
         let result = |topic: &str, partition_index| {
             let error_code = match find(topic, partition_index).map(|key| marked.get(&key)) {
@@ -58,11 +59,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             };
             PartitionResult { partition_index, error_code }
         };
-        let topics = wanted.topics.iter().map(|topic| TopicResult {
+        let topics = requested.topics.iter().map(|topic| TopicResult {
             name: Cow::Borrowed(topic.name),
             partitions: topic.partition_indexes.iter().map(|&index| result(topic.name, index)).collect(),
         });
-        markers.push(MarkerResult { producer_id: wanted.producer_id, topics: topics.collect() });
+        markers.push(MarkerResult { producer_id: requested.producer_id, topics: topics.collect() });
     }
     call.answer(&Response { markers });
     Ok(())
