@@ -1,15 +1,16 @@
-//! The broker process: what `ringlog serve` runs. Sockets, threads and files; [`engine::node`] decides.
+//! The broker process that `ringlog serve` runs. This crate provides the sockets, threads and files; the broker's logic
+//! is in [`engine::node`].
 //!
-//! | folder | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | `config` | settings: where they come from and which one wins |
-//! | `tls` | encryption, and the files that it needs |
-//! | `cores` | where the executors run |
-//! | `runtime` | the node's door to executors, clocks, threads and chance |
-//! | `net` | sockets and frames; knows no Kafka |
-//! | `peer` | connections to other brokers |
-//! | `admin` | the broker's own pages: for people, metrics, health |
-//! | `start` | joins them: opens the data directory, recovers, starts one executor per core |
+//! | `config` | Loads settings from files, the environment and flags |
+//! | `tls` | TLS sessions, key stores and token signing keys |
+//! | `cores` | Chooses the CPUs that the executors run on |
+//! | `runtime` | Gives the engine its executor, clocks and randomness |
+//! | `net` | Client connections and request framing |
+//! | `peer` | Inter-broker connections |
+//! | `admin` | The HTTP endpoint for the status page, metrics and health checks |
+//! | `start` | Startup and shutdown: opens the data directory, starts one executor per core and recovers the logs |
 
 pub mod admin;
 pub mod config;
@@ -23,10 +24,10 @@ pub mod tls;
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit that it was built from; `development` where nobody installs it.
+/// The commit of this build, or `development` for a development build.
 pub const COMMIT: &str = env!("RINGLOG_COMMIT");
 
-/// Both.
+/// The version and the commit, for display.
 pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("RINGLOG_COMMIT"), ")");
 
 pub use config::{Config, Refused, Sources};

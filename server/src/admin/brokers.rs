@@ -34,14 +34,14 @@ impl Known {
         let (leads, shares) = (self.image.leads_by_core(), self.image.shares().collect::<BTreeMap<_, _>>());
         let row = |(node, broker): (NodeId, &engine::metadata::Broker)| {
             let role = match self.image.is_live(node) {
-                false => "out of reach",
+                false => "offline",
                 true if self.leader == Some(node) => "controller",
                 true if self.voters.contains(&node) => "voter",
                 true => "observer",
             };
             let at = broker.endpoints.first().map(|at| format!(" · {}:{}", at.host, at.port));
             let rack = broker.rack.as_ref().map(|rack| format!(" · rack {rack}"));
-            let own = (node == self.own).then(|| " (this one)".to_owned());
+            let own = (node == self.own).then(|| " (this broker)".to_owned());
             let name = [Some(node.0.to_string()), own, at, rack].into_iter().flatten().collect();
             let replicas = shares.get(&node).map_or(0, |share| share.replicas.values().sum());
             Row { name, role, leads: leads[&node].clone(), replicas }

@@ -40,27 +40,27 @@ fn warnings(cores: &[CoreReport]) -> String {
     // Its cause lies with other brokers: one that were restarted for it would be missing as well.
     warn(
         sum(|core| core.partitions.leaderless),
-        "partitions have no leader, and wait for the broker that has all of their records: see `ringlog cluster status`",
+        "partitions have no leader until a replica with all committed records returns: see `ringlog cluster status`",
     );
     warn(
         sum(|core| core.partitions.below_min_in_sync),
-        "partitions have fewer in-sync replicas than min.insync.replicas: acks=all is refused, see `ringlog cluster status`",
+        "partitions have fewer in-sync replicas than min.insync.replicas and reject acks=all: see `ringlog cluster status`",
     );
-    warn(sum(|core| core.shard.damaged_ranges), "damaged ranges of segments are fenced: see /damage");
+    warn(sum(|core| core.shard.damaged_ranges), "corrupt segment ranges are quarantined: see /damage");
     warn(
         sum(|core| core.shard.partitions_fenced),
-        "partitions are read only, for their journal was damaged: see /damage",
+        "partitions are read-only because of journal corruption: see /damage",
     );
     warn(
         sum(|core| core.shard.load_offsets_passed_over),
-        "offsets of __consumer_offsets could not be read: commits in them are as they were before",
+        "records of __consumer_offsets could not be read: the affected groups use their earlier committed offsets",
     );
     warn(
         sum(|core| core.settings_ignored as u64),
-        "stored settings are not valid any more and not in force: see the log",
+        "stored settings are no longer valid and are ignored: see the broker log",
     );
     if cores.iter().any(|core| core.clock.held) {
-        out.push_str("warning: the wall clock jumped and is not believed: nothing is deleted for its age by it, see /clock\n");
+        out.push_str("warning: the wall clock jumped; time-based retention ignores the jump until it is accepted: see /clock\n");
     }
     out
 }
@@ -73,24 +73,24 @@ fn faults(standing: &Standing, cores: &[CoreReport]) -> String {
         return out;
     }
     if standing.is_read_only() {
-        out.push_str("the data directory's file system is read-only: nothing is taken\n");
+        out.push_str("the data directory's file system is read-only: writes are rejected\n");
     }
     let offline: Vec<usize> = (0..cores.len()).filter(|&core| cores[core].shard.offline != 0).collect();
     if !offline.is_empty() && !standing.is_read_only() {
-        let _ = writeln!(out, "the journal cannot be written: nothing is taken on cores {offline:?}");
+        let _ = writeln!(out, "the journal cannot be written: writes are rejected on cores {offline:?}");
     }
     let partitions: u64 = cores.iter().map(|core| core.shard.partitions_offline).sum();
     if partitions > 0 {
-        let _ = writeln!(out, "{partitions} partitions take nothing: a file of theirs cannot be written");
+        let _ = writeln!(out, "{partitions} partitions are offline because their files cannot be written");
     }
     let level = cores.iter().map(|core| core.shard.disk_level).max().unwrap_or(0);
     if level > 0 {
         let of = |value: fn(&CoreReport) -> u64| cores.iter().map(value).max().unwrap_or(0) >> 20;
         let (free, floor) = (of(|core| core.shard.disk_bytes_free), of(|core| core.shard.disk_bytes_floor));
-        let who = if level > 1 { "producers and commits" } else { "producers" };
+        let rejected = if level > 1 { "produce requests and offset commits" } else { "produce requests" };
         let _ = writeln!(
             out,
-            "the disk is nearly full: {who} are refused ({free} MiB free, {floor} MiB are kept)"
+            "the disk is nearly full: {rejected} are rejected ({free} MiB free, {floor} MiB required)"
         );
     }
     out
@@ -110,7 +110,7 @@ mod tests {
         cores[0].shard.partitions_offline = 3;
         let said = faults(&standing, &cores);
         assert_eq!(said.lines().count(), 3, "{said}");
-        assert!(said.contains("on cores [1]") && said.contains("producers are refused"), "{said}");
+        assert!(said.contains("on cores [1]") && said.contains("produce requests are rejected"), "{said}");
     }
 
     #[test]
@@ -120,7 +120,10 @@ mod tests {
         cores[1].shard.damaged_ranges = 2;
         cores[0].clock.held = true;
         let said = of(&Standing::default(), &cores).text();
-        assert!(said.starts_with("ok\nwarning: 2 damaged ranges") && said.contains("clock jumped"), "{said}");
+        assert!(
+            said.starts_with("ok\nwarning: 2 corrupt segment ranges") && said.contains("clock jumped"),
+            "{said}"
+        );
         cores[0].shard.offline = 1;
         let said = of(&Standing::default(), &cores).text();
         assert!(!said.contains("ok\n") && said.lines().count() == 3, "{said}");

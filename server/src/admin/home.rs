@@ -54,8 +54,7 @@ pub(super) fn render(home: &Home<'_>) -> String {
     let known = home.cluster.filter(|known| known.image.brokers().len() > 1);
     let Health { faults, warnings } = home.health;
     if faults.is_empty() && warnings.is_empty() {
-        let what = if known.is_some() { "This broker" } else { "Everything" };
-        let _ = writeln!(out, "<p class=\"good\">{what} is in order.</p>");
+        out.push_str("<p class=\"good\">This broker is healthy.</p>\n");
     } else {
         out.push_str("<ul class=\"bad\">\n");
         for wrong in faults.lines().chain(warnings.lines()) {
@@ -71,7 +70,7 @@ pub(super) fn render(home: &Home<'_>) -> String {
     groups(&mut out, home);
     out.push_str(
         "<h2>More</h2>\n<p><a href=\"/metrics\">metrics</a> · <a href=\"/health\">health</a> · \
-         <a href=\"/damage\">damage</a> · <a href=\"/scrub\">scrub</a> · <a href=\"/clock\">clock</a> · \
+         <a href=\"/damage\">corruption</a> · <a href=\"/scrub\">scrubber</a> · <a href=\"/clock\">clock</a> · \
          <a href=\"/histograms\">histograms</a></p>\n</html>\n",
     );
     out
@@ -83,7 +82,7 @@ fn disk(out: &mut String, home: &Home<'_>) {
     let held: u64 = home.topics.values().map(|topic| topic.sum(|log| log.bytes)).sum();
     let _ = writeln!(
         out,
-        "<p class=\"soft\">cores {} · connections {connections} · logs {} · disk {} free, producers are refused below {}</p>",
+        "<p class=\"soft\">cores {} · connections {connections} · logs {} · disk {} free (produce requests are rejected below {})</p>",
         home.cores.len(),
         bytes(held),
         bytes(most(|core| core.shard.disk_bytes_free)),
@@ -95,10 +94,10 @@ fn cluster(out: &mut String, known: &Known) {
     out.push_str("<h2>Cluster</h2>\n");
     if known.leader.is_none() {
         out.push_str(
-            "<p class=\"bad\">No broker in reach leads the metadata: this may be out of date.</p>\n",
+            "<p class=\"bad\">No active controller is reachable, so this information may be out of date.</p>\n",
         );
     }
-    table(out, &["broker", "role", "leads", "replicas", "leads by core"]);
+    table(out, &["broker", "role", "leaders", "replicas", "leaders per core"]);
     for broker in known.rows() {
         let by_core = broker.leads.iter().map(usize::to_string).collect::<Vec<_>>().join(" ");
         let leads: usize = broker.leads.iter().sum();
@@ -107,12 +106,11 @@ fn cluster(out: &mut String, known: &Known) {
     out.push_str("</table></div>\n");
     let unwell = known.unwell();
     if unwell.is_empty() {
-        out.push_str("<p class=\"good\">Every partition has its leader and all of its replicas.</p>\n");
+        out.push_str("<p class=\"good\">No partitions are offline or under-replicated.</p>\n");
         return;
     }
-    let _ =
-        writeln!(out, "<p class=\"bad\">Partitions that lack a leader or a replica: {}</p>", unwell.len());
-    table(out, &["partition", "leader", "replicas", "in sync"]);
+    let _ = writeln!(out, "<p class=\"bad\">Offline or under-replicated partitions: {}</p>", unwell.len());
+    table(out, &["partition", "leader", "replicas", "ISR"]);
     let list = |nodes: &[NodeId]| nodes.iter().map(|node| node.0.to_string()).collect::<Vec<_>>().join(",");
     for (topic, index, partition) in unwell.into_iter().take(ROWS_MAX) {
         let leader = partition.leader.map_or("none".to_owned(), |node| node.0.to_string());
@@ -124,10 +122,10 @@ fn cluster(out: &mut String, known: &Known) {
 fn topics(out: &mut String, home: &Home<'_>) {
     out.push_str("<h2>Topics</h2>\n");
     if home.topics.is_empty() {
-        out.push_str("<p class=\"soft\">None yet.</p>\n");
+        out.push_str("<p class=\"soft\">No topics.</p>\n");
         return;
     }
-    table(out, &["topic", "partitions", "records", "size", "taken in since the start"]);
+    table(out, &["topic", "partitions", "records", "size", "appended since startup"]);
     for (name, topic) in home.topics.iter().take(ROWS_MAX) {
         // Of a compacted topic this counts the gaps too.
         let records = topic.sum(|log| log.end.0.saturating_sub(log.start.0).max(0).unsigned_abs());
@@ -145,12 +143,12 @@ fn groups(out: &mut String, home: &Home<'_>) {
         *lag += commit.lag.unwrap_or(0);
         *since = [*since, commit.since].into_iter().flatten().min();
     }
-    out.push_str("<h2>Groups</h2>\n");
+    out.push_str("<h2>Consumer groups</h2>\n");
     if groups.is_empty() {
-        out.push_str("<p class=\"soft\">None has committed anything.</p>\n");
+        out.push_str("<p class=\"soft\">No group has committed offsets.</p>\n");
         return;
     }
-    table(out, &["group", "partitions", "records behind", "seconds behind"]);
+    table(out, &["group", "partitions", "lag (records)", "lag (seconds)"]);
     for (name, (partitions, lag, since)) in groups.iter().take(ROWS_MAX) {
         let seconds = match (lag, since) {
             (0, _) => "0".to_owned(),
@@ -181,7 +179,7 @@ fn row(out: &mut String, name: &str, cells: &[&dyn Display]) {
 fn end(out: &mut String, rows: usize) {
     out.push_str("</table></div>\n");
     if rows > ROWS_MAX {
-        let _ = writeln!(out, "<p class=\"soft\">{} more are in the metrics.</p>", rows - ROWS_MAX);
+        let _ = writeln!(out, "<p class=\"soft\">{} more are not shown; see /metrics.</p>", rows - ROWS_MAX);
     }
 }
 

@@ -21,25 +21,24 @@ pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a Group
     commits = commits.into_iter().take(GROUP_SERIES_MAX).take_while(fits).collect();
     let left_out = cores.map(|lag| lag.left_out).sum::<u64>() + (all - commits.len()) as u64;
     let labels: Vec<String> = commits.iter().map(|c| labels(c)).collect();
-    family(out, "group_committed_offset", "gauge", "Offset of the next record that the group reads.");
+    family(out, "group_committed_offset", "gauge", "Committed offset of the consumer group.");
     for (commit, labels) in commits.iter().zip(&labels) {
         let _ = writeln!(out, "ringlog_group_committed_offset{{{labels}}} {}", commit.committed);
     }
-    family(out, "group_lag", "gauge", "Records that the group has not committed yet.");
+    family(out, "group_lag", "gauge", "Consumer lag: records after the group's committed offset.");
     for (commit, labels) in commits.iter().zip(&labels) {
         if let Some(lag) = commit.lag {
             let _ = writeln!(out, "ringlog_group_lag{{{labels}}} {lag}");
         }
     }
-    let doc =
-        "Age of the batch that holds the first of them, 0 where there is none, absent where it is not known.";
+    let doc = "Age of the batch at the group's committed offset. 0 if there is no lag, absent if unknown.";
     family(out, "group_lag_seconds", "gauge", doc);
     for (commit, labels) in commits.iter().zip(&labels) {
         if let Some(seconds) = seconds(commit, now_ms) {
             let _ = writeln!(out, "ringlog_group_lag_seconds{{{labels}}} {seconds}");
         }
     }
-    family(out, "group_series_left_out", "gauge", "Committed offsets above the page's limit, not shown.");
+    family(out, "group_series_left_out", "gauge", "Committed offsets omitted because of the series limit.");
     let _ = writeln!(out, "ringlog_group_series_left_out{{}} {left_out}");
 }
 

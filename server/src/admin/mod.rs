@@ -1,16 +1,17 @@
-//! The broker's own pages: one small thread beside the cores, off unless `admin.listen` is set.
+//! The admin HTTP endpoint. It runs on its own thread, and only if `admin.listen` is set.
 //!
-//! | path | what |
+//! | Path | Response |
 //! |---|---|
-//! | `/` | for people: what is wrong, the disk, the cluster, topics and groups |
-//! | `/metrics` | Prometheus text |
-//! | `/health` | 200 and `ok`, or 503 and what is wrong |
-//! | `/histograms` | what the histograms of the metrics are made from, whole, as HdrHistogram's interval log |
-//! | `/damage` `/scrub` `/clock` | one JSON object a line; `POST /clock/accept` is an operator's word that the wall clock is right |
+//! | `/` | An HTML status page: problems, disk space, brokers, topics and consumer groups |
+//! | `/metrics` | Metrics in the Prometheus text format |
+//! | `/health` | 200 and `ok`, or 503 and a list of faults |
+//! | `/histograms` | The histograms at full resolution, as an HdrHistogram interval log |
+//! | `/damage`, `/scrub`, `/clock` | Corrupt ranges, scrubber progress and clock status, one JSON object per line |
+//! | `POST /clock/accept` | Confirms that the wall clock is correct after a jump |
 //!
-//! Cores put copies of their numbers on a [`Board`] four times a second; the thread reads them there and never touches a
-//! core's state. `/`, `/metrics` and `/histograms` first wake the cores for fresh figures. One client is
-//! served at a time, each with a deadline.
+//! Each core copies its statistics to the [`AdminState`] four times per second, so the admin thread never touches a
+//! core's state. `/`, `/metrics` and `/histograms` first wake the cores to get fresh values. The thread serves one
+//! client at a time, each with a deadline.
 
 mod board;
 mod brokers;
@@ -116,7 +117,7 @@ fn page(asked: &http::Asked, board: &Board) -> std::io::Result<Page> {
         }
         "/" => Ok(("200 OK", "text/html; charset=utf-8", home(board))),
         "/clock/accept" if asked.method != "POST" => {
-            Ok(("405 Method Not Allowed", TEXT, "accepting the clock takes a POST\n".to_owned()))
+            Ok(("405 Method Not Allowed", TEXT, "/clock/accept requires POST\n".to_owned()))
         }
         "/clock/accept" => {
             let status = if board.accept_clock() { "200 OK" } else { "503 Service Unavailable" };
@@ -133,7 +134,7 @@ fn page(asked: &http::Asked, board: &Board) -> std::io::Result<Page> {
             Ok((status, TEXT, health.text()))
         }
         _ => {
-            let paths = "try /, /metrics, /health, /histograms, /damage, /scrub or /clock\n";
+            let paths = "not found; try /, /metrics, /health, /histograms, /damage, /scrub or /clock\n";
             Ok(("404 Not Found", TEXT, paths.to_owned()))
         }
     }

@@ -1,4 +1,4 @@
-//! Reports as Prometheus text. `server/README.md` lists the families.
+//! Renders the core reports as Prometheus text. `docs/reference/metrics.md` is generated from the descriptions.
 
 use std::fmt::Write;
 
@@ -11,163 +11,210 @@ use crate::runtime::{Reason, Stage};
 type ShardMetric = (&'static str, &'static str, &'static str, fn(&CoreReport) -> u64);
 
 const SHARD: &[ShardMetric] = &[
-    ("partitions", "gauge", "Partitions hosted.", |r| r.shard.partitions),
-    ("partition_count", "gauge", "Partitions that this broker holds, as the metadata has them.", |r| {
-        r.partitions.held
-    }),
+    ("partitions", "gauge", "Partition logs hosted by the core.", |r| r.shard.partitions),
+    (
+        "partition_count",
+        "gauge",
+        "Partition replicas that the cluster metadata assigns to this broker.",
+        |r| r.partitions.held,
+    ),
     ("leader_count", "gauge", "Partitions that this broker leads.", |r| r.partitions.led),
     (
         "under_replicated_partitions",
         "gauge",
-        "Partitions that this broker leads, with fewer in-sync replicas than replicas.",
+        "Partitions led by this broker whose ISR is smaller than the replication factor.",
         |r| r.partitions.under_replicated,
     ),
     (
         "offline_partitions_count",
         "gauge",
-        "Partitions of the cluster without a leader, told by the broker that leads the metadata quorum.",
+        "Partitions in the cluster that have no leader. Only the active controller reports them.",
         |r| if r.leads_quorum { r.partitions.leaderless_anywhere } else { 0 },
     ),
-    ("active_controller_count", "gauge", "1 on core 0 of the broker that leads the metadata quorum.", |r| {
+    ("active_controller_count", "gauge", "1 on core 0 of the active controller, otherwise 0.", |r| {
         u64::from(r.leads_quorum)
     }),
-    ("records_appended", "counter", "Records appended.", |r| r.shard.records),
-    ("log_bytes_in", "counter", "Bytes of batches appended.", |r| r.shard.bytes_in),
-    ("log_bytes_out", "counter", "Bytes of batches handed to fetches.", |r| r.shard.bytes_out),
-    ("log_bytes_read_cold", "counter", "Bytes of them read from segments.", |r| r.shard.bytes_read_cold),
-    ("commits", "counter", "Group commits.", |r| r.shard.commits),
-    ("flushes", "counter", "Group commits that were flushed.", |r| r.shard.flushes),
+    ("records_appended", "counter", "Records appended to logs.", |r| r.shard.records),
+    ("log_bytes_in", "counter", "Bytes of record batches appended to logs.", |r| r.shard.bytes_in),
+    ("log_bytes_out", "counter", "Bytes of record batches read for fetches.", |r| r.shard.bytes_out),
+    ("log_bytes_read_cold", "counter", "Bytes read for fetches from segment files instead of memory.", |r| {
+        r.shard.bytes_read_cold
+    }),
+    (
+        "commits",
+        "counter",
+        "Journal commits. Each writes the pending appends of all partitions on the core.",
+        |r| r.shard.commits,
+    ),
+    ("flushes", "counter", "Journal commits that were flushed to disk.", |r| r.shard.flushes),
     ("journal_bytes", "counter", "Bytes written to the journal.", |r| r.shard.journal_bytes),
-    ("extents", "counter", "Batches written straight to their segments.", |r| r.shard.extents),
+    (
+        "extents",
+        "counter",
+        "Record batches written directly to their segments, bypassing the journal.",
+        |r| r.shard.extents,
+    ),
     ("segment_bytes", "counter", "Bytes written to segments.", |r| r.shard.segment_bytes),
     ("files_open", "gauge", "Segment files that are open.", |r| r.shard.files_open),
     ("files_opened", "counter", "Segment files opened.", |r| r.shard.files_opened),
-    ("files_closed", "counter", "Idle segment files closed to make room for others.", |r| {
+    ("files_closed", "counter", "Idle segment files closed to stay within the open file limit.", |r| {
         r.shard.files_closed
     }),
-    ("checkpoints", "counter", "Checkpoints taken.", |r| r.shard.checkpoints),
-    ("compactions", "counter", "Rounds of compaction that ended.", |r| r.shard.compactions),
-    ("compaction_bytes_read", "counter", "Bytes that compaction has read.", |r| {
-        r.shard.compaction_bytes_read
-    }),
-    ("compaction_bytes_written", "counter", "Bytes that compaction has written.", |r| {
+    (
+        "checkpoints",
+        "counter",
+        "Checkpoints completed. A checkpoint allows journal files to be reused.",
+        |r| r.shard.checkpoints,
+    ),
+    ("compactions", "counter", "Log compaction runs completed.", |r| r.shard.compactions),
+    ("compaction_bytes_read", "counter", "Bytes read by log compaction.", |r| r.shard.compaction_bytes_read),
+    ("compaction_bytes_written", "counter", "Bytes written by log compaction.", |r| {
         r.shard.compaction_bytes_written
     }),
-    ("compaction_records_dropped", "counter", "Records that compaction has dropped.", |r| {
+    ("compaction_records_dropped", "counter", "Records removed by log compaction.", |r| {
         r.shard.compaction_records_dropped
     }),
-    ("compaction_errors", "counter", "Rounds of compaction that failed.", |r| r.shard.compaction_errors),
-    (
-        "compaction_dirty_percent_max",
-        "gauge",
-        "Uncompacted part of the dirtiest compacted log, percent.",
-        |r| r.shard.compaction_dirty_percent_max,
-    ),
+    ("compaction_errors", "counter", "Log compaction runs that failed.", |r| r.shard.compaction_errors),
+    ("compaction_dirty_percent_max", "gauge", "Highest dirty ratio of any compacted log, in percent.", |r| {
+        r.shard.compaction_dirty_percent_max
+    }),
     (
         "compaction_uncleanable_partitions",
         "gauge",
-        "Partitions left alone for a while because their compaction failed.",
+        "Partitions that log compaction temporarily skips after a failure.",
         |r| r.shard.compaction_uncleanable_partitions,
     ),
-    ("segments_rolled", "counter", "Segments that gave way to their successor.", |r| r.shard.segments_rolled),
-    ("segments_adopted", "counter", "Segments of leaders that came file to file.", |r| {
+    ("segments_rolled", "counter", "Active segments rolled.", |r| r.shard.segments_rolled),
+    ("segments_adopted", "counter", "Segments copied from a leader as whole files.", |r| {
         r.shard.segments_adopted
     }),
-    ("segments_deleted", "counter", "Segments deleted by age, size or DeleteRecords.", |r| {
+    ("segments_deleted", "counter", "Segments deleted by retention or DeleteRecords.", |r| {
         r.shard.segments_dropped
     }),
-    ("deleted_bytes", "gauge", "Bytes of deleted files that are still to be given back.", |r| {
+    ("deleted_bytes", "gauge", "Bytes of deleted files not yet released to the file system.", |r| {
         r.shard.deleted_bytes
     }),
-    ("reusable_bytes", "gauge", "Bytes of deleted segments that are kept for new ones.", |r| {
-        r.shard.reusable_bytes
+    ("reusable_bytes", "gauge", "Bytes of deleted segment files kept for reuse.", |r| r.shard.reusable_bytes),
+    ("duplicates", "counter", "Duplicate batches received from idempotent producers.", |r| {
+        r.shard.duplicates
     }),
-    ("duplicates", "counter", "Duplicates of idempotent producers.", |r| r.shard.duplicates),
     (
         "segments_dropped",
         "counter",
-        "Segments that retention and DeleteRecords took out of their logs.",
+        "Segments deleted by retention or DeleteRecords. Equals ringlog_segments_deleted_total.",
         |r| r.shard.segments_dropped,
     ),
-    ("segment_errors", "counter", "Operations on segments that failed.", |r| r.shard.segment_errors),
+    ("segment_errors", "counter", "Failed operations on segment files.", |r| r.shard.segment_errors),
     ("offline", "gauge", "1 while the core's journal cannot be written.", |r| r.shard.offline),
-    ("journals_failed", "counter", "Journal files that failed.", |r| r.shard.journals_failed),
-    ("checkpoints_failed", "counter", "Checkpoints that failed and are tried again.", |r| {
+    ("journals_failed", "counter", "Journal files that had an I/O error.", |r| r.shard.journals_failed),
+    ("checkpoints_failed", "counter", "Failed checkpoint attempts. They are retried.", |r| {
         r.shard.checkpoints_failed
     }),
-    ("partitions_offline", "gauge", "Partitions that refuse appends: a file of theirs failed.", |r| {
-        r.shard.partitions_offline
-    }),
-    ("partitions_fenced", "gauge", "Partitions that are read only: their journal was damaged.", |r| {
-        r.shard.partitions_fenced
-    }),
-    ("damaged_ranges", "gauge", "Damaged ranges of segments that are fenced; see /damage.", |r| {
+    (
+        "partitions_offline",
+        "gauge",
+        "Partitions that reject appends after an I/O error on one of their files.",
+        |r| r.shard.partitions_offline,
+    ),
+    (
+        "partitions_fenced",
+        "gauge",
+        "Partitions that are quarantined (read-only) because of journal corruption.",
+        |r| r.shard.partitions_fenced,
+    ),
+    ("damaged_ranges", "gauge", "Corrupt segment ranges in quarantine; see /damage.", |r| {
         r.shard.damaged_ranges
     }),
-    ("damaged_bytes", "gauge", "Their bytes.", |r| r.shard.damaged_bytes),
-    ("read_errors", "counter", "Reads of segments that failed.", |r| r.shard.read_errors),
-    ("read_probes", "counter", "Reads made because another failed, to learn what can be read.", |r| {
-        r.shard.read_probes
-    }),
-    ("damages_found", "counter", "Damaged ranges found, by readers and by the scrub.", |r| {
+    ("damaged_bytes", "gauge", "Total size of the corrupt segment ranges.", |r| r.shard.damaged_bytes),
+    ("read_errors", "counter", "Failed reads of segment files.", |r| r.shard.read_errors),
+    (
+        "read_probes",
+        "counter",
+        "Additional reads issued after a read error to locate the unreadable range.",
+        |r| r.shard.read_probes,
+    ),
+    ("damages_found", "counter", "Corrupt segment ranges detected by reads or by the scrubber.", |r| {
         r.shard.damages_found
     }),
     (
         "group_load_ranges_passed_over",
         "counter",
-        "Ranges of __consumer_offsets that could not be read when groups were loaded.",
+        "Unreadable ranges of __consumer_offsets skipped while loading groups.",
         |r| r.shard.load_ranges_passed_over,
     ),
     (
         "group_load_offsets_passed_over",
         "counter",
-        "Their offsets: what was committed in them is as it was before.",
+        "Unreadable records of __consumer_offsets skipped while loading groups. Earlier commits apply instead.",
         |r| r.shard.load_offsets_passed_over,
     ),
-    ("repaired_bytes", "counter", "Bytes of damaged ranges that were put back from a copy.", |r| {
-        r.shard.repaired_bytes
-    }),
-    ("clock_held", "gauge", "1: the wall clock jumped and is not believed; see /clock.", |r| {
-        u64::from(r.clock.held)
-    }),
-    ("clock_ahead_ms", "gauge", "How far the wall clock is ahead of what is known of it, ms.", |r| {
-        r.clock.ahead_ms.max(0).unsigned_abs()
-    }),
-    ("scrub_pass", "gauge", "Passes of the scrub begun.", |r| r.scrub.pass),
-    ("scrub_checked_bytes", "gauge", "Bytes of this pass of the scrub that were checked.", |r| {
-        r.scrub.checked
-    }),
-    ("scrub_total_bytes", "gauge", "Bytes of all segments: what a pass of the scrub covers.", |r| {
-        r.scrub.total
-    }),
-    ("scrub_ended_ms", "gauge", "When the last whole pass of the scrub ended, Unix ms; 0 none did.", |r| {
-        r.scrub.ended.0.unsigned_abs()
-    }),
-    ("disk_free_bytes", "gauge", "Free bytes of the data directory's file system.", |r| {
+    ("repaired_bytes", "counter", "Corrupt bytes repaired from an intact copy.", |r| r.shard.repaired_bytes),
+    (
+        "clock_held",
+        "gauge",
+        "1 while time-based retention ignores a jump of the wall clock; see /clock.",
+        |r| u64::from(r.clock.held),
+    ),
+    (
+        "clock_ahead_ms",
+        "gauge",
+        "Milliseconds by which the wall clock is ahead of the time that the broker trusts.",
+        |r| r.clock.ahead_ms.max(0).unsigned_abs(),
+    ),
+    (
+        "scrub_pass",
+        "gauge",
+        "Passes started by the scrubber, which verifies segment checksums in the background.",
+        |r| r.scrub.pass,
+    ),
+    ("scrub_checked_bytes", "gauge", "Bytes verified in the scrubber's current pass.", |r| r.scrub.checked),
+    ("scrub_total_bytes", "gauge", "Total segment bytes that a scrubber pass covers.", |r| r.scrub.total),
+    (
+        "scrub_ended_ms",
+        "gauge",
+        "Unix time in milliseconds at which the scrubber last completed a pass, or 0.",
+        |r| r.scrub.ended.0.unsigned_abs(),
+    ),
+    ("disk_free_bytes", "gauge", "Free space on the data directory's file system.", |r| {
         r.shard.disk_bytes_free
     }),
-    ("disk_floor_bytes", "gauge", "Free bytes below which producers are refused.", |r| {
+    ("disk_floor_bytes", "gauge", "Free space below which produce requests are rejected.", |r| {
         r.shard.disk_bytes_floor
     }),
-    ("disk_level", "gauge", "0: room for all; 1: not for producers; 2: not for commits.", |r| {
-        r.shard.disk_level
-    }),
-    ("disk_ballast_bytes", "gauge", "Bytes kept to be given up on a full disk.", |r| r.shard.ballast_bytes),
-    ("disk_full_errors", "counter", "Operations that the disk had no space for.", |r| {
+    (
+        "disk_level",
+        "gauge",
+        "Disk space state. 0: normal; 1: produce requests are rejected; 2: offset commits are also rejected.",
+        |r| r.shard.disk_level,
+    ),
+    (
+        "disk_ballast_bytes",
+        "gauge",
+        "Reserved disk space that the broker releases when the disk is full.",
+        |r| r.shard.ballast_bytes,
+    ),
+    ("disk_full_errors", "counter", "Disk operations that failed because the disk was full.", |r| {
         r.shard.no_space_errors
     }),
-    ("produce_refused_no_space", "counter", "Batches refused for lack of space.", |r| {
+    ("produce_refused_no_space", "counter", "Record batches rejected because of low disk space.", |r| {
         r.shard.appends_no_space
     }),
-    ("unwritten_bytes", "gauge", "Bytes acknowledged and not yet in a segment.", |r| r.shard.unwritten_bytes),
-    ("pool_bytes", "gauge", "The I/O pool, bytes.", |r| r.shard.pool_bytes),
-    ("pool_bytes_free", "gauge", "Its free part, bytes.", |r| r.shard.pool_bytes_free),
-    ("connections", "gauge", "Connections open.", |r| r.connections as u64),
-    ("receive_bytes", "gauge", "Receive memory held, bytes.", |r| r.receive_bytes as u64),
-    ("lease_bytes", "gauge", "Log memory held by replies, bytes.", |r| r.lease_bytes as u64),
-    ("io_queue_depth", "gauge", "Disk operations under way.", |r| r.disk_ops as u64),
-    ("commit_waiters", "gauge", "Requests that wait for a group commit.", |r| r.commit_waiters as u64),
-    ("mailbox_depth", "gauge", "Mails that wait to be handed to other cores.", |r| r.mails_waiting as u64),
+    (
+        "unwritten_bytes",
+        "gauge",
+        "Acknowledged bytes that are in the journal but not yet in a segment.",
+        |r| r.shard.unwritten_bytes,
+    ),
+    ("pool_bytes", "gauge", "Size of the I/O buffer pool.", |r| r.shard.pool_bytes),
+    ("pool_bytes_free", "gauge", "Free bytes in the I/O buffer pool.", |r| r.shard.pool_bytes_free),
+    ("connections", "gauge", "Open client connections.", |r| r.connections as u64),
+    ("receive_bytes", "gauge", "Memory in use for receiving requests.", |r| r.receive_bytes as u64),
+    ("lease_bytes", "gauge", "Memory held by the records of unsent fetch responses.", |r| {
+        r.lease_bytes as u64
+    }),
+    ("io_queue_depth", "gauge", "Disk operations in flight.", |r| r.disk_ops as u64),
+    ("commit_waiters", "gauge", "Requests waiting for a journal commit.", |r| r.commit_waiters as u64),
+    ("mailbox_depth", "gauge", "Messages waiting to be sent to other cores.", |r| r.mails_waiting as u64),
 ];
 
 /// Upper bounds of the buckets of times, nanoseconds: 1, 2.5 and 5 of each decade, 1 µs to 10 s.
@@ -211,7 +258,7 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
         if *kind == "counter" {
             each(&format!("{name}_total"), kind, doc);
             // The name that it had first, which is not one of a counter: dashboards may know it.
-            each(name, "untyped", &format!("The same as ringlog_{name}_total."));
+            each(name, "untyped", &format!("Alias of ringlog_{name}_total."));
         } else {
             each(name, kind, doc);
         }
@@ -233,9 +280,10 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
         }
     }
     seconds(&mut out, "core_busy_seconds_total", "CPU time of the core's thread.", cores, |r| r.busy_nanos);
-    let doc = "Monotonic clock of the process when the core's numbers were taken.";
+    let doc = "Monotonic time of the process at which the core's metrics were sampled.";
     seconds(&mut out, "core_clock_seconds_total", doc, cores, |r| r.at.0);
-    let doc = "Time of each stage of a request. What other replicas take is part of `acknowledge`.";
+    let doc =
+        "Duration of each stage of a request. The `acknowledge` stage includes waiting for replication.";
     family(&mut out, "request_seconds", "histogram", doc);
     for (id, report) in cores.iter().enumerate() {
         for (histogram, (api, stage)) in report.histograms.stages.iter().zip(Stage::NAMES) {
@@ -243,7 +291,7 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
             buckets(&mut out, "request_seconds", &labels, histogram, &NANOS, NANOS_PER_SECOND);
         }
     }
-    family(&mut out, "flush_bytes", "histogram", "Bytes of each flushed journal frame.");
+    family(&mut out, "flush_bytes", "histogram", "Size of each flushed journal write.");
     for (id, report) in cores.iter().enumerate() {
         let sizes: [u64; 10] = std::array::from_fn(|i| 4096 << (2 * i));
         buckets(
@@ -255,21 +303,26 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
             1.0,
         );
     }
-    family(&mut out, "acks_per_flush", "histogram", "Requests that each durable frame released.");
+    family(&mut out, "acks_per_flush", "histogram", "Requests acknowledged per journal flush.");
     for (id, report) in cores.iter().enumerate() {
         let counts: [u64; 12] = std::array::from_fn(|i| 1 << i);
         let histogram = &report.histograms.acks_per_flush;
         buckets(&mut out, "acks_per_flush", &format!("core=\"{id}\""), histogram, &counts, 1.0);
     }
     if let Some(zero) = cores.first() {
-        family(&mut out, "topics", "gauge", "Topics, by what an acknowledgement means.");
+        family(&mut out, "topics", "gauge", "Topics by durability mode: durable or relaxed.");
         line(&mut out, "topics", "mode=\"durable\"", zero.topics_durable as u64);
         line(&mut out, "topics", "mode=\"relaxed\"", zero.topics_relaxed as u64);
-        family(&mut out, "topic_relaxed", "gauge", "Topics acknowledged once written, flushed later.");
+        family(
+            &mut out,
+            "topic_relaxed",
+            "gauge",
+            "1 for each relaxed topic, whose writes are acknowledged before they are flushed.",
+        );
         for name in &zero.relaxed {
             line(&mut out, "topic_relaxed", &format!("topic=\"{name}\""), 1);
         }
-        let doc = "Stored settings that are not valid any more, and not in force.";
+        let doc = "Stored topic and broker settings that are ignored because they are no longer valid.";
         family(&mut out, "settings_ignored", "gauge", doc);
         line(&mut out, "settings_ignored", "core=\"0\"", zero.settings_ignored as u64);
     }

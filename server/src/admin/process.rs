@@ -17,7 +17,7 @@ fn ticks() -> f64 {
 pub(super) fn render(out: &mut String) {
     let _ = writeln!(
         out,
-        "# HELP ringlog_build_info The build that runs; always 1.\n# TYPE ringlog_build_info gauge\n\
+        "# HELP ringlog_build_info Always 1. The labels identify the build.\n# TYPE ringlog_build_info gauge\n\
          ringlog_build_info{{version=\"{}\",commit=\"{}\"}} 1",
         crate::VERSION,
         crate::COMMIT
@@ -35,11 +35,11 @@ pub(super) fn render(out: &mut String) {
         family("process_cpu_seconds_total", "counter", doc, (user + system) / ticks());
     }
     if let (Some(started), Some(booted)) = (field(22), booted_at()) {
-        let doc = "When the process was started, seconds since the epoch.";
+        let doc = "Start time of the process, in seconds since the Unix epoch.";
         family("process_start_time_seconds", "gauge", doc, booted + started / ticks());
     }
     if let Some(bytes) = field(23) {
-        family("process_virtual_memory_bytes", "gauge", "Virtual memory.", bytes);
+        family("process_virtual_memory_bytes", "gauge", "Virtual memory size.", bytes);
     }
     if let Some(pages) = field(24) {
         family("process_resident_memory_bytes", "gauge", "Resident memory.", pages * page_bytes() as f64);
@@ -48,7 +48,7 @@ pub(super) fn render(out: &mut String) {
         family("process_open_fds", "gauge", "Open file descriptors.", open.count() as f64);
     }
     if let Some(most) = rustix::process::getrlimit(rustix::process::Resource::Nofile).current {
-        family("process_max_fds", "gauge", "The most of them that there may be.", most as f64);
+        family("process_max_fds", "gauge", "Maximum number of open file descriptors.", most as f64);
     }
 }
 

@@ -38,16 +38,16 @@ type TopicMetric = (&'static str, &'static str, &'static str, fn(&LogStats) -> u
 const TOPIC: [TopicMetric; 4] = [
     ("topic_bytes_in_total", "counter", "Bytes of batches appended to the topic.", |log| log.bytes_in),
     ("topic_records_in_total", "counter", "Records appended to the topic.", |log| log.records_in),
-    ("topic_size_bytes", "gauge", "Bytes of the topic's logs.", |log| log.bytes),
-    ("topic_partitions", "gauge", "Partitions of the topic.", |_| 1),
+    ("topic_size_bytes", "gauge", "Size of the topic's logs on this broker.", |log| log.bytes),
+    ("topic_partitions", "gauge", "Partitions of the topic on this broker.", |_| 1),
 ];
 
 /// A partition's figure: name, meaning and value.
 type PartitionMetric = (&'static str, &'static str, fn(&LogStats) -> i64);
 
 const PARTITION: [PartitionMetric; 2] = [
-    ("partition_start_offset", "First offset that can be read.", |log| log.start.0),
-    ("partition_end_offset", "Offset of the next record that readers will see.", |log| log.end.0),
+    ("partition_start_offset", "Log start offset of the partition.", |log| log.start.0),
+    ("partition_end_offset", "High watermark of the partition.", |log| log.end.0),
 ];
 
 /// The families of topics and partitions.
@@ -73,7 +73,7 @@ pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, Topic>) {
         out,
         "topic_series_left_out",
         "gauge",
-        "Topics and partitions above the page's limits, not shown.",
+        "Topics and partitions omitted because of the series limits.",
     );
     let left_out =
         topics.len() - shown.len() + partitions.saturating_sub(logs().take(PARTITION_SERIES_MAX).count());

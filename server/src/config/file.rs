@@ -29,19 +29,23 @@ pub(super) fn read(path: &Path) -> Result<Contents, Refused> {
     let text = read_text(path).map_err(|reason| Refused(format!("the configuration file {reason}")))?;
     if let Some(form) = neither(path, &text) {
         return Err(Refused(format!(
-            "the configuration file {shown} is {form}: settings are read from TOML, with Kafka's names under [kafka], or from a \
-             server.properties"
+            "the configuration file {shown} is {form}, which is not supported: use a server.properties file, or TOML \
+             with Kafka's settings under [kafka]"
         )));
     }
     let table = text.parse::<toml::Table>();
     let is_kafkas = is_properties(path, &text, table.as_ref().ok());
     let values = if is_kafkas {
-        properties(&text)
-            .map_err(|e| Refused(format!("the configuration file {shown} is no properties file: {e}")))?
+        properties(&text).map_err(|e| {
+            Refused(format!("the configuration file {shown} is not a valid properties file: {e}"))
+        })?
     } else {
         let table = table.map_err(|e| {
-            let hint =
-                if has_sections(&text) { "" } else { "; a file of Kafka's own must end in .properties" };
+            let hint = if has_sections(&text) {
+                ""
+            } else {
+                "; the name of a Kafka properties file must end in .properties"
+            };
             Refused(format!("the configuration file {shown} is not TOML: {}{hint}", e.message()))
         })?;
         sections(table, path)?
@@ -142,7 +146,7 @@ fn sections(table: toml::Table, path: &Path) -> Result<Vec<(String, String)>, Re
     for (section, value) in table {
         let toml::Value::Table(keys) = value else {
             return Err(Refused(format!(
-                "{section} in {} stands outside a section: Kafka's settings belong under [kafka]",
+                "{section} in {} is outside a section: Kafka's settings belong under [kafka]",
                 path.display()
             )));
         };
@@ -166,7 +170,9 @@ fn flatten(prefix: &str, table: toml::Table, out: &mut Vec<(String, String)>) ->
             toml::Value::Table(inner) => flatten(&name, inner, out)?,
             toml::Value::Array(items) => {
                 let items: Option<Vec<String>> = items.iter().map(scalar).collect();
-                let items = items.ok_or_else(|| Refused(format!("{name} must be a list of words")))?;
+                let items = items.ok_or_else(|| {
+                    Refused(format!("{name} must be a list of strings, numbers or booleans"))
+                })?;
                 out.push((name, items.join(",")));
             }
             other => {

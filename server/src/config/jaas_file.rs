@@ -35,7 +35,7 @@ pub(super) fn read(env: &[(String, String)]) -> Result<JaasFile, Refused> {
     match file::read_text(Path::new(path)) {
         Ok(text) => settings(&text, &properties)
             .map(|settings| JaasFile { settings, read_error: None })
-            .map_err(|reason| Refused(format!("the JAAS file {path}, which KAFKA_OPTS names: {reason}"))),
+            .map_err(|reason| Refused(format!("invalid JAAS file {path} (set in KAFKA_OPTS): {reason}"))),
         Err(reason) => {
             Ok(JaasFile { read_error: Some(format!("the JAAS file {reason}")), ..JaasFile::default() })
         }

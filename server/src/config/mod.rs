@@ -1,15 +1,15 @@
-//! Settings: where they come from and which one wins.
+//! Loads the broker's settings. These are the sources, from the highest precedence to the lowest:
 //!
-//! | origin | spelled | wins over |
-//! |---|---|---|
-//! | flag | `--listen`, `--data`, `--cores` | all below |
-//! | `--set` | `--set num.partitions=4`, `--set memory.pool_bytes=67108864` | environment, file |
-//! | environment | `RINGLOG_NUM_PARTITIONS` or `RINGLOG_KAFKA__NUM_PARTITIONS` is `num.partitions` | containers', file |
-//! | containers' environment | `KAFKA_NUM_PARTITIONS`, as Kafka's images have it | file |
-//! | file | TOML: sections of our own, and Kafka's names in `[kafka]`; or a `server.properties` | defaults |
+//! | Source | Example |
+//! |---|---|
+//! | Flags | `--listen`, `--data`, `--cores` |
+//! | `--set` | `--set num.partitions=4`, `--set memory.pool_bytes=67108864` |
+//! | Ringlog's environment variables | `RINGLOG_NUM_PARTITIONS` or `RINGLOG_KAFKA__NUM_PARTITIONS` |
+//! | Variables of Kafka's container images | `KAFKA_NUM_PARTITIONS` |
+//! | File | A `server.properties`, or TOML with Ringlog's sections and Kafka's settings under `[kafka]` |
 //!
-//! All names are defined in `engine::config`. An unknown one is an error, except in Kafka's own files, which may name
-//! what only Kafka knows.
+//! `engine::config` defines all settings. An unknown setting is an error, except in a `server.properties` or a `KAFKA_`
+//! variable, which may contain settings that only Kafka has.
 
 mod file;
 mod jaas_file;
@@ -167,15 +167,17 @@ impl Config {
             (number("journal.file_bytes"), number("journal.first_file_bytes"));
         if journal_bytes_first > journal_bytes {
             return Err(Refused(format!(
-                "invalid value \"{journal_bytes_first}\" for journal.first_file_bytes: it must be {MIB} to \
-                 {journal_bytes}, which is journal.file_bytes"
+                "invalid value \"{journal_bytes_first}\" for journal.first_file_bytes: it must be between {MIB} and \
+                 journal.file_bytes ({journal_bytes})"
             )));
         }
         Ok(Config {
             warning: warning(&broker, unknown),
             cores: Cores::parse(&text("server.cores")).ok_or_else(|| {
                 let text = text("server.cores");
-                Refused(format!("invalid value {text:?} for server.cores: write auto, all, or 0,2-3"))
+                Refused(format!(
+                    "invalid value {text:?} for server.cores: use auto, all, or a CPU list such as 0,2-3"
+                ))
             })?,
             ring: match text("server.ring").as_str() {
                 "plain" => RingKind::Plain,
@@ -256,10 +258,10 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
     let mut parts = Vec::new();
     let idle = broker.without_effect();
     if !idle.is_empty() {
-        parts.push(format!("settings without effect here: {}", idle.join(", ")));
+        parts.push(format!("ignored settings that have no effect in Ringlog: {}", idle.join(", ")));
     }
     if !unknown.is_empty() {
-        parts.push(format!("unknown settings, left alone: {}", unknown.join(", ")));
+        parts.push(format!("ignored unknown settings: {}", unknown.join(", ")));
     }
     let brokers = broker.peers.as_ref().map_or(1, |peers| peers.voters.len().max(peers.bootstrap.len() + 1));
     if usize::from(broker.default_replication_factor.unsigned_abs()) > brokers {
@@ -268,7 +270,7 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
             _ => format!("there are {brokers} brokers"),
         };
         parts.push(format!(
-            "default.replication.factor is {}, but {there}: topics that name no number of replicas are refused",
+            "default.replication.factor is {}, but {there}: creating a topic with the default replication factor will fail",
             broker.default_replication_factor
         ));
     }
@@ -328,7 +330,9 @@ fn from_env(whole: &str, rest: &str) -> Result<String, Refused> {
     if rest.contains("__") || providers::is_declaration(&folded(bare)) {
         return Ok(folded(bare));
     }
-    Err(Refused(format!("unknown variable {whole}: write a setting's name, as in RINGLOG_NUM_PARTITIONS")))
+    Err(Refused(format!(
+        "unknown variable {whole}: RINGLOG_ must be followed by a setting name, as in RINGLOG_NUM_PARTITIONS"
+    )))
 }
 
 /// A data directory below `~`, which only shells know. One that an earlier start made under that very name stays it.

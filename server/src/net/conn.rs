@@ -147,7 +147,10 @@ impl Conn {
 
     /// Ends it on this core alone: its socket goes on elsewhere.
     pub(super) fn leave(&self) {
-        assert!(self.phase.get() == Phase::Open && self.out.is_empty(), "it leaves with nothing unanswered");
+        assert!(
+            self.phase.get() == Phase::Open && self.out.is_empty(),
+            "a moving connection must be open and idle"
+        );
         self.phase.set(Phase::Closed);
         self.net.counters.moves.add(1);
         self.out.abandon();

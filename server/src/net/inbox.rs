@@ -142,7 +142,7 @@ impl Inbox {
         }
         self.start = 0;
         self.end = have;
-        assert!(self.end < self.buf.len(), "a frame that is not whole leaves room for more");
+        assert!(self.end < self.buf.len(), "the buffer of an incomplete frame must have free space");
         true
     }
 

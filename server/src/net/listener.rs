@@ -72,16 +72,16 @@ impl Encryption {
 /// The limit that a connection met.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 enum Refusal {
-    #[error("max.connections is {0}, and there are as many")]
+    #[error("the broker has reached its max.connections of {0}")]
     Total(usize),
-    #[error("max.connections.per.ip is {0}, and its address has as many")]
+    #[error("the client's address has reached max.connections.per.ip of {0}")]
     PerIp(usize),
-    #[error("max.connections.per.ip.overrides limits its address to {0} connections")]
+    #[error("max.connections.per.ip.overrides limits the client's address to {0} connections")]
     PerIpOverride(u32),
     #[error("the listener has reached its max.connections of {0}")]
     PerListener(u32),
     #[error(
-        "there are {0}, and this process may not have more files open: raise the limit with `ulimit -n 65536` \
+        "the open file limit allows only {0} connections: raise the limit with `ulimit -n 65536` \
          (systemd: LimitNOFILE=65536)"
     )]
     Descriptors(usize),

@@ -1,17 +1,17 @@
-//! Sockets and frames. Nothing here knows Kafka: a frame is four bytes of length and what follows,
-//! and what understands it is a [`Service`](crate::runtime::Service).
+//! Client connections and request framing. A frame is a four-byte length followed by a payload, which this module
+//! passes to a [`Service`](crate::runtime::Service) without decoding it.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `socket` | accept, receive, send, close: all that is done with a socket |
-//! | `listener` | accepts, within limits; sheds load when descriptors run out |
-//! | `reader` | a connection's incoming half: receive, cut frames, hand them over in order |
-//! | `inbox` | its bytes received and not yet consumed |
-//! | `conn` | its outgoing half: vectored sends from its outbox |
-//! | `sweep` | the deadlines: first frame, slow frame, idle, stalled send |
+//! | `socket` | Socket operations: accept, receive, send and close |
+//! | `listener` | Accepts connections, enforces connection limits and sheds load when file descriptors run out |
+//! | `reader` | Splits a connection's input into frames and dispatches them in order |
+//! | `inbox` | Buffers the bytes that are received but not yet consumed |
+//! | `conn` | A connection's state, and vectored sends of its responses |
+//! | `timeouts` | Closes connections that are idle, slow or stalled |
 //!
-//! Invariants: a connection holds a receive buffer only while it has bytes of an unfinished request;
-//! every queue is bounded, and a full one stops reading, which TCP tells the client.
+//! A connection holds a receive buffer only while it has bytes of an unfinished request. Every queue is bounded. When
+//! one is full, the connection stops reading, and TCP applies backpressure to the client.
 
 mod conn;
 mod inbox;

@@ -77,7 +77,7 @@ async fn greet(
         let Some(wait) = service.admit(client.peer) else {
             hint::refused(
                 client.peer,
-                &"more come than connection_creation_rate or max.connection.creation.rate allows",
+                &"the connection rate exceeds connection_creation_rate or max.connection.creation.rate",
             );
             return Err(Reason::Login);
         };

@@ -62,11 +62,13 @@ impl Late {
     /// For the log; an idle connection is no news.
     fn why(self) -> Option<&'static str> {
         match self {
-            Late::Silent => Some("the rest of its request did not come (net.frame_ms, net.first_frame_ms)"),
-            Late::Slow | Late::InTheWay => {
-                Some("its request comes slowly, and others wait for the memory (net.receive_bytes)")
-            }
-            Late::Deaf => Some("its client does not take its answers (net.send_stall_ms)"),
+            Late::Silent => Some(
+                "timed out waiting for a request or login to complete (net.frame_ms, net.first_frame_ms)",
+            ),
+            Late::Slow | Late::InTheWay => Some(
+                "the request arrives too slowly while other connections wait for memory (net.receive_bytes)",
+            ),
+            Late::Deaf => Some("the client is not reading its responses (net.send_stall_ms)"),
             Late::Idle => None,
         }
     }

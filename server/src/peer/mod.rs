@@ -1,11 +1,11 @@
-//! Connections to other brokers: [`engine::io::Network`] on sockets. It carries frames, and knows none of them.
+//! Inter-broker connections: implements [`engine::io::Network`] on sockets. Frames are carried without being decoded.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `link` | a connection: four bytes of length, and a frame |
-//! | `names` | addresses of host names, without holding up the core |
+//! | `link` | One connection, with a four-byte length before each frame |
+//! | `resolver` | Resolves host names without blocking the core |
 //!
-//! `server/tests/it/peers.rs` holds it to the contract of `sim::contract::links`, as the simulated network is.
+//! `server/tests/it/peers.rs` runs the contract tests in `sim::contract::links`, which the simulated network also passes.
 
 mod link;
 mod names;
@@ -55,7 +55,7 @@ impl PeerNetwork {
 
     async fn dialled(&self, socket: RingSocket, addr: SocketAddr) -> io::Result<PeerLink> {
         let Some(keys) = &self.keys else { return Ok(PeerLink::new(AnySocket::Plain(socket), addr)) };
-        let config = keys.dialling().ok_or_else(|| io::Error::other("no authority is trusted"))?;
+        let config = keys.dialling().ok_or_else(|| io::Error::other("no trusted CA is configured"))?;
         let socket = TlsSocket::new(socket, Session::client(config, &addr.ip().to_string())?);
         socket.greet().await?;
         Ok(PeerLink::new(AnySocket::Tls(socket), addr))

@@ -27,7 +27,7 @@ pub(crate) fn foreign_protocol(first: [u8; 4], peer: SocketAddr) {
         _ => return,
     };
     if may(&LAST) {
-        tracing::warn!(%peer, protocol, "closed a connection: this port speaks the Kafka protocol in plain text");
+        tracing::warn!(%peer, protocol, "closed a connection that uses the wrong protocol: this listener expects Kafka requests without TLS");
     }
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn foreign_protocol(first: [u8; 4], peer: SocketAddr) {
 pub(crate) fn no_agreement(peer: SocketAddr, error: &std::io::Error) {
     static LAST: AtomicU64 = AtomicU64::new(0);
     if may(&LAST) {
-        tracing::warn!(%peer, %error, "closed a connection: this port speaks TLS, and they did not agree");
+        tracing::warn!(%peer, %error, "TLS handshake failed; check the peer's security.protocol and certificates");
     }
 }
 

@@ -1,11 +1,11 @@
-//! The node's second door, opened onto the executors of this process; and what sockets and pages share with it.
+//! The production implementation of the engine's runtime, and the engine types that `net` and `admin` use with it.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `executor` | [`engine::io::Runtime`] on an executor of `store` |
-//! | `clock` | the only place that reads the clocks |
-//! | `moving` | a socket on its way to another core |
-//! | `hint` | log lines that strangers can trigger, at a bounded rate |
+//! | `executor` | Implements [`engine::io::Runtime`] on an executor of `store` |
+//! | `clock` | Reads the wall clock and the monotonic clock for the engine |
+//! | `moving` | A socket that is being transferred to another core |
+//! | `connection_log` | Rate-limited log lines that unauthenticated clients can trigger |
 
 pub mod clock;
 mod executor;

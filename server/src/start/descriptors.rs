@@ -49,7 +49,7 @@ impl Descriptors {
         let limit = raise_limit(Resource::Nofile).unwrap_or(u64::MAX);
         Descriptors::share(limit, cores as u64).map_err(|needed| {
             StartError::precondition(format!(
-                "this process may have {limit} files open and needs {needed} to serve on {cores} cores: raise the \
+                "the open file limit is {limit}, but the broker needs {needed} to run on {cores} cores: raise the \
                  limit with `ulimit -n 65536` (systemd: LimitNOFILE=65536)"
             ))
         })

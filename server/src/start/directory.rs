@@ -67,8 +67,7 @@ impl Drop for Watchman {
 fn learn(standing: &Standing, data: &Path, look: Look) {
     if let Some((path, loss)) = look.lost {
         let what = format!(
-            "{} {loss}. This broker is offline: it acknowledges nothing until {} is back in its place and the \
-             broker is started again",
+            "{} {loss}. This broker is offline and rejects all writes: restore {} and restart the broker",
             path.display(),
             data.display()
         );
@@ -78,9 +77,9 @@ fn learn(standing: &Standing, data: &Path, look: Look) {
     }
     if standing.set_read_only(look.read_only) {
         if look.read_only {
-            tracing::error!(data = %data.display(), "the file system is read-only: nothing is taken until it can be written");
+            tracing::error!(data = %data.display(), "the file system is read-only: writes are rejected until it is writable again");
         } else {
-            tracing::warn!(data = %data.display(), "the file system can be written again");
+            tracing::warn!(data = %data.display(), "the data directory's file system is writable again");
         }
     }
 }

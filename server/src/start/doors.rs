@@ -93,8 +93,10 @@ fn port_of_core(first: u16, core: u16) -> Result<u16, StartError> {
     match first {
         0 => Ok(0),
         _ => first.checked_add(core).ok_or_else(|| {
-            Refused(format!("net.core_direct: core {core} has no port, as they are counted from {first}"))
-                .into()
+            Refused(format!(
+                "net.core_direct: the port of core {core} would exceed 65535; start below {first}"
+            ))
+            .into()
         }),
     }
 }
@@ -106,8 +108,8 @@ fn host_name() -> String {
         return name;
     }
     tracing::warn!(
-        "this machine's host name, {name:?}, has no address: clients are told localhost, which serves this machine \
-         alone; set advertised.listeners=PLAINTEXT://<a host name they know>:<port>"
+        "cannot resolve this machine's host name {name:?}; advertising localhost, which remote clients cannot \
+         reach: set advertised.listeners=PLAINTEXT://HOST:PORT"
     );
     "localhost".to_owned()
 }
@@ -119,7 +121,7 @@ fn address(setting: &str, listener: &Listener) -> Result<SocketAddr, StartError>
     let addr = (listener.host.as_str(), listener.port).to_socket_addrs().ok().and_then(|mut a| a.next());
     addr.ok_or_else(|| {
         StartError::precondition(format!(
-            "{setting}: the host {:?} has no address; check its spelling",
+            "{setting}: cannot resolve the host {:?}; check its spelling",
             listener.host
         ))
     })

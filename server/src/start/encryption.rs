@@ -44,9 +44,10 @@ pub(super) fn load(
     let admin =
         live(security.admin.as_ref(), TlsPeers::Clients, &mut looks).map_err(|e| refused("admin", e))?;
     for Exposure { port, lacks, advice } in exposures(settings) {
-        tracing::warn!(port, "a port beyond this machine has no {lacks}; {advice}");
+        tracing::warn!(port, "a port that is reachable from other machines has no {lacks}; {advice}");
     }
-    let watch = watch(looks).map_err(|e| StartError::failed(format!("no thread to watch keys: {e}")))?;
+    let watch = watch(looks)
+        .map_err(|e| StartError::failed(format!("failed to start the key reload thread: {e}")))?;
     Ok((Keys { listeners, interbroker, admin }, watch))
 }
 
@@ -66,7 +67,7 @@ fn follow_issuer(source: &KeySource, listener: usize, clients: &Arc<Clients>) ->
     let (KeySource::File(name) | KeySource::Url { url: name, .. }) = source.clone();
     let keys = issuer_keys(source)?;
     if keys.is_empty() {
-        return Err(Unusable::Text(name, "it has no key that signs tokens".to_owned()));
+        return Err(Unusable::Text(name, "the JWKS has no usable signing key".to_owned()));
     }
     clients.trust(listener, keys);
     let renew = move || {
@@ -86,8 +87,7 @@ fn follow_issuer(source: &KeySource, listener: usize, clients: &Arc<Clients>) ->
         let (age, missed_now) =
             (clock::monotonic().since(fetched), clients.keys_missed.load(Ordering::Relaxed));
         if age >= refresh || (age >= FETCH_PAUSE && (has_failed || missed_now != missed)) {
-            let tell =
-                |error: &Unusable| tracing::error!(%error, "the keys of tokens stay those fetched before");
+            let tell = |error: &Unusable| tracing::error!(%error, "JWKS refresh failed; the previous keys stay in use");
             has_failed = renew().inspect_err(tell).is_err();
             (fetched, missed) = (clock::monotonic(), missed_now);
         }

@@ -41,18 +41,18 @@ impl StartError {
 
     /// A core ended without a word.
     pub(super) fn silent() -> StartError {
-        StartError::failed("a core ended before it served")
+        StartError::failed("a core's thread exited during startup")
     }
 
     pub(super) fn port(setting: &str, addr: SocketAddr, error: &std::io::Error) -> StartError {
         StartError::precondition(match error.kind() {
             std::io::ErrorKind::AddrInUse => {
                 format!(
-                    "{setting}: {addr} is in use by another process: stop that one, or choose another port"
+                    "{setting}: {addr} is in use by another process: stop that process, or choose another port"
                 )
             }
             std::io::ErrorKind::PermissionDenied => {
-                format!("{setting}: no permission to listen on {addr}: choose a port from 1024 up")
+                format!("{setting}: no permission to listen on {addr}: choose port 1024 or higher")
             }
             _ => format!("{setting}: cannot listen on {addr}: {error}"),
         })

@@ -118,8 +118,8 @@ pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Sizes
     let (pool_bytes, shown) = (config.pool_bytes as u64, limit / MIB);
     if pool_bytes > limit / 2 {
         return Err(StartError::precondition(format!(
-            "memory.pool_bytes is {} MiB and this process may have {shown} MiB of memory: set it to {} MiB at most, \
-             or raise the limit of its cgroup",
+            "memory.pool_bytes is {} MiB, but the memory limit is {shown} MiB: set it to {} MiB at most, \
+             or raise the cgroup's memory limit",
             pool_bytes / MIB,
             limit / 2 / MIB,
         )));
@@ -128,24 +128,23 @@ pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Sizes
     let pool = (limit / 4).max(POOL_BYTES_MIN * cores as u64);
     if pool_bytes == 0 && (config.pool_bytes_per_core(cores) * cores) as u64 > pool {
         config.pool_bytes = pool as usize;
-        cut.push(format!("memory.pool_bytes is {} MiB", pool / MIB));
+        cut.push(format!("memory.pool_bytes is reduced to {} MiB", pool / MIB));
     }
     let receive = limit / 8;
     if config.receive_bytes == 0 && (config.receive_bytes_per_core(cores) * cores) as u64 > receive {
         config.receive_bytes = receive as usize;
-        cut.push(format!("net.receive_bytes is {} MiB", receive / MIB));
+        cut.push(format!("net.receive_bytes is reduced to {} MiB", receive / MIB));
     }
     let dedupe = limit / 8;
     if config.broker.cleaner.dedupe_bytes > dedupe {
-        cut.push(format!("log.cleaner.dedupe.buffer.size counts as {} MiB", dedupe / MIB));
+        cut.push(format!("log.cleaner.dedupe.buffer.size is reduced to {} MiB", dedupe / MIB));
     }
     let wanted = config.broker.socket_request_bytes_max as usize;
     let request = (limit / 8 / cores as u64).max(REQUEST_BYTES_MIN) as usize;
     if wanted > request {
-        cut.push(format!("socket.request.max.bytes counts as {} MiB", request as u64 / MIB));
+        cut.push(format!("socket.request.max.bytes is reduced to {} MiB", request as u64 / MIB));
     }
-    cut.iter_mut()
-        .for_each(|line| line.push_str(&format!(", as this process may have {shown} MiB of memory")));
+    cut.iter_mut().for_each(|line| line.push_str(&format!(" because the memory limit is {shown} MiB")));
     let small = 4 * config.pool_bytes_per_core(cores) as u64;
     let copies = (limit / 16 / cores as u64).min(COPY_BYTES_MAX).min(small) as usize;
     let request_bytes_max = wanted.min(request);

@@ -1,23 +1,25 @@
-//! Starting and stopping a broker: the only place that joins network, Kafka and shards.
+//! Broker startup and shutdown. This is the only module that connects the network, the request handlers and the shards.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `descriptors` | how many files and connections may be open |
-//! | `directory` | looks whether the data directory is still there |
-//! | `error` | why a broker does not start, with the exit code |
-//! | `doors` | the ports: every listener on every core |
-//! | `encryption` | the keys of each port, and who watches their files |
-//! | `first_users` | users that wait in the data directory for its next start |
-//! | `node_file` | `node.json` and the mark of a clean stop |
-//! | `memory` | how much memory the process may have, and what of its sizes that leaves |
-//! | `mailboxes` | the ways between cores |
-//! | `recover` | rewrites the metadata of a stopped broker after its quorum is lost |
-//! | `serve` | what every core does from then on |
-//! | `stage` | how the process tells its cores to stop, and learns that they did |
+//! | `descriptors` | Divides the open file limit between segment files and connections |
+//! | `directory` | Detects that the data directory has disappeared or become read-only |
+//! | `error` | Startup errors and their exit codes |
+//! | `ports` | Binds every listener on every core |
+//! | `encryption` | Loads the TLS and token signing keys, and reloads them when they change |
+//! | `first_users` | SCRAM users that `ringlog cluster init` stores for the next startup |
+//! | `node_file` | `node.json` and the clean shutdown marker |
+//! | `memory` | Detects the memory limit and fits the buffer sizes to it |
+//! | `mailboxes` | The channels between cores |
+//! | `recover` | Rewrites the metadata of a stopped broker after its quorum is lost |
+//! | `serve` | The main task of each core |
+//! | `stage` | Coordinates the startup and shutdown phases across cores |
 //!
-//! Order: preconditions, ports, the directory's lock, metadata, one executor per core, each of which recovers, and
-//! only then the first connection. Stopping: no new requests, answers in flight, connections closed on
-//! every core, and only then the shards, because a core may read what another lends it.
+//! Startup locks the data directory, checks preconditions, binds the ports, loads the metadata and starts one executor
+//! per core. Client connections are accepted only after every core has recovered its journal.
+//!
+//! Shutdown stops reading requests, sends the responses in flight and closes the connections on every core. The shards
+//! close last, because a core may still be reading a buffer that another core has lent it.
 
 mod descriptors;
 mod directory;
@@ -151,22 +153,28 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     let data = PathBuf::from(&config.broker.data_dir);
     let lock = DataDir::lock(&data)?;
-    let data =
-        data.canonicalize().map_err(|e| StartError::precondition(format!("{}: {e}", data.display())))?;
+    let data = data
+        .canonicalize()
+        .map_err(|e| StartError::precondition(format!("cannot resolve {}: {e}", data.display())))?;
     make_room(&data, &config)?;
     match probe_direct_io(&data) {
         Ok(DirectIo::Supported) => {}
         Ok(DirectIo::InMemory) => {
-            tracing::warn!("the data directory lies in memory (tmpfs): nothing survives a power cut");
+            tracing::warn!(
+                "the data directory is in memory (tmpfs): all data is lost on reboot or power failure"
+            );
         }
         Ok(DirectIo::Unsupported) => {
             return Err(StartError::precondition(format!(
-                "the file system of {} does not take direct I/O: choose a directory on ext4 or XFS",
+                "the file system of {} does not support direct I/O: choose a directory on ext4 or XFS",
                 data.display()
             )));
         }
         Err(e) => {
-            return Err(StartError::precondition(format!("the data directory {}: {e}", data.display())));
+            return Err(StartError::precondition(format!(
+                "cannot write to the data directory {}: {e}",
+                data.display()
+            )));
         }
     }
     let cpus = config.cores.executors();
@@ -183,7 +191,9 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         node_file::keep_copy(&data)?;
     }
     let clients = Arc::new(Clients::new(Uuid::new_v4()));
-    let of_users = |e| StartError::precondition(format!("the file first_users in {}: {e}", data.display()));
+    let of_users = |e| {
+        StartError::precondition(format!("cannot process the file first_users in {}: {e}", data.display()))
+    };
     let first_users =
         if config.read_only { Default::default() } else { first_users::read(&data).map_err(of_users)? };
     let (keys, watch) = encryption::load(&config.broker, &clients)?;
@@ -294,7 +304,12 @@ fn peer_setup(settings: &BrokerSettings, bound: SocketAddr, host: &str) -> Optio
 
 /// Gives the ballast up if the disk is nearly full: starting and recovering need a little space.
 fn make_room(data: &Path, config: &Config) -> Result<(), StartError> {
-    let failed = |e| StartError::precondition(format!("the data directory {}: {e}", data.display()));
+    let failed = |e| {
+        StartError::precondition(format!(
+            "free-space check of the data directory {} failed: {e}",
+            data.display()
+        ))
+    };
     let disk = space(data).map_err(failed)?;
     if !engine::node::space_limits(&config.broker, 1).starts_light(disk) {
         return Ok(());
@@ -303,7 +318,7 @@ fn make_room(data: &Path, config: &Config) -> Result<(), StartError> {
     tracing::warn!(
         free = disk.free,
         ballast,
-        "the disk is nearly full: the ballast is given up for the start"
+        "the disk is nearly full: released the reserved space (ballast) so that the broker can start"
     );
     Ok(())
 }
@@ -358,16 +373,20 @@ fn start_cores(
     }
     if cores.iter().any(|c| !c.started().registered) {
         tracing::warn!(
-            "the limit on locked memory is too low to register the I/O buffers: transfers cost a little more; \
+            "the limit on locked memory is too low to register the I/O buffers, so disk I/O uses slightly more CPU; \
              raise it with `ulimit -l` to three times memory.pool_bytes"
         );
     }
     match cores.first().map(|c| c.started().ring) {
         Some(RingKind::Plain) => {
-            tracing::info!("cores have plain rings: Linux is older than 5.19, or server.ring says so")
+            tracing::info!(
+                "using io_uring without its newer features (plain rings): Linux is older than 5.19, or server.ring=plain is set"
+            )
         }
         Some(RingKind::Glommio) => {
-            tracing::info!("cores have glommio's rings: Linux is older than 5.12, or server.ring says so")
+            tracing::info!(
+                "using the slower io_uring fallback (glommio's rings): Linux is older than 5.12, or server.ring=glommio is set"
+            )
         }
         Some(RingKind::Own) | None => {}
     }
@@ -419,11 +438,11 @@ pub fn run(config: Config) -> Result<(), StartError> {
     use std::io::Write;
     let mut signals =
         signal_hook::iterator::Signals::new([signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT])
-            .map_err(|e| StartError::failed(format!("signals cannot be handled: {e}")))?;
+            .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
     let began = Instant::now();
     keep_pages_small();
     if let Err(error) = store::heap::keep_lean() {
-        tracing::warn!(%error, "no thread to give memory back while the broker is quiet");
+        tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
     }
     let (wish, wishes) = mpsc::channel();
     let stop = Arc::new(AtomicBool::new(false));
@@ -438,7 +457,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     });
     let running = match start_unless(config, &stop) {
         Err(_) if stop.load(Ordering::Relaxed) => {
-            tracing::info!("stopped before it served");
+            tracing::info!("stopped by a signal during startup");
             return Ok(());
         }
         started => started?,
@@ -457,7 +476,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     tracing::info!("stopping");
     std::thread::spawn(move || {
         wishes.iter().find(|again| again.duration_since(told) >= SAME_WISH);
-        tracing::warn!("stopping at once: the journals are replayed at the next start");
+        tracing::warn!("received a second signal, stopping at once; the next startup replays the journals");
         std::process::exit(130);
     });
     running.stop()
@@ -467,6 +486,6 @@ pub fn run(config: Config) -> Result<(), StartError> {
 /// 91 against 75 MiB resident when idle). A kernel that cannot say so keeps its ways.
 fn keep_pages_small() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "huge pages stay");
+        tracing::debug!(%error, "failed to disable transparent huge pages");
     }
 }

@@ -55,7 +55,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<Origin, StartError> {
     let (file, first) = match fs::read(&path) {
         Ok(bytes) => {
             let file: NodeFile = serde_json::from_slice(&bytes).map_err(|e| {
-                StartError::precondition(format!("{shown} is not what this program wrote ({e}): restore it"))
+                StartError::precondition(format!("{shown} is corrupt ({e}): restore it from a backup"))
             })?;
             (file, false)
         }
@@ -74,7 +74,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<Origin, StartError> {
     };
     if file.version != VERSION {
         return Err(StartError::precondition(format!(
-            "{shown} is of format {}, this program knows {VERSION}: use the version that wrote it",
+            "{shown} has format version {}, but this build supports only {VERSION}: use the Ringlog version that wrote it",
             file.version
         )));
     }
@@ -107,7 +107,7 @@ fn refuse_strangers(data: &Path) -> Result<(), StartError> {
     }
     if let Some(holds) = ["cores", "topics", "meta"].into_iter().find(|name| data.join(name).exists()) {
         return Err(StartError::precondition(format!(
-            "{shown} holds data ({holds}) and no {NODE_FILE}: put that file back, or choose another directory"
+            "{shown} contains data ({holds}) but no {NODE_FILE}: restore that file, or choose another directory"
         )));
     }
     Ok(())
@@ -117,7 +117,9 @@ fn refuse_strangers(data: &Path) -> Result<(), StartError> {
 pub(super) fn mark_clean(data: &Path) -> Result<(), StartError> {
     let mark =
         || File::create(data.join(CLEAN_FILE)).and_then(|f| f.sync_all()).and_then(|()| sync_dir(data));
-    mark().map_err(|e| StartError::failed(format!("the clean stop was not noted in {}: {e}", data.display())))
+    mark().map_err(|e| {
+        StartError::failed(format!("failed to write the clean shutdown marker in {}: {e}", data.display()))
+    })
 }
 
 fn write(data: &Path, file: &NodeFile) -> io::Result<()> {

@@ -57,5 +57,7 @@ fn with_metadata<T: Send + 'static>(
         job(stored).await.map_err(|e| e.to_string())
     })?;
     let result = executor.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-    result.map_err(|error| StartError::failed(format!("the metadata in {}: {error}", data.display())))
+    result.map_err(|error| {
+        StartError::failed(format!("failed to recover the metadata in {}: {error}", data.display()))
+    })
 }

@@ -154,7 +154,7 @@ async fn ended(
 async fn unless_stopped<T>(shared: &Shared, waits: impl Future<Output = T>) -> Result<T, StartError> {
     match select(pin!(waits), pin!(shared.stages.reached(Stage::Leave))).await {
         Either::Left((value, _)) => Ok(value),
-        Either::Right(_) => Err(StartError::failed("it was stopped before it served")),
+        Either::Right(_) => Err(StartError::failed("the broker was stopped during startup")),
     }
 }
 
@@ -168,17 +168,18 @@ async fn open_disk(shared: &Shared) -> Result<RingDisk, StartError> {
         beside_bytes_max: shared.setup.sizes.requests_bytes_max,
         ..DiskSettings::default()
     };
-    RingDisk::open(shared.data.clone(), settings)
-        .await
-        .map_err(|e| StartError::failed(format!("the data directory {}: {e}", shared.data.display())))
+    RingDisk::open(shared.data.clone(), settings).await.map_err(|e| {
+        StartError::failed(format!("cannot open the data directory {}: {e}", shared.data.display()))
+    })
 }
 
 /// Why the journals cannot be recovered, and what to do.
 fn unrecovered(shared: &Shared, error: RecoveryError) -> StartError {
     match error {
-        RecoveryError::Disk(e) => full(shared, &e)
-            .unwrap_or_else(|| StartError::failed(format!("the recovery of the journals: {e}"))),
-        refused => StartError::precondition(format!("the data directory: {refused}")),
+        RecoveryError::Disk(e) => {
+            full(shared, &e).unwrap_or_else(|| StartError::failed(format!("journal recovery failed: {e}")))
+        }
+        refused => StartError::precondition(format!("cannot recover the data directory: {refused}")),
     }
 }
 
@@ -187,8 +188,8 @@ fn full(shared: &Shared, error: &DiskError) -> Option<StartError> {
     let journals = shared.setup.sizes.journal_bytes * shared.setup.sizes.journal_files as u64;
     (error.fault == DiskFault::NoSpace).then(|| {
         StartError::failed(format!(
-            "the disk of {} is full ({error}): remove something else from it, {} MiB to be sure, and start again; \
-             nothing that was acknowledged is lost",
+            "the disk of {} is full ({error}): free up to {} MiB outside the data directory and restart the broker; \
+             no acknowledged data is lost",
             shared.data.display(),
             (journals * u64::from(shared.setup.cores)) >> 20,
         ))
@@ -235,7 +236,7 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
     })?;
     let _ = parts.report.send(Ok(()));
     if shared.stages.reached(Stage::Serve).await != Stage::Serve {
-        return Err(StartError::failed("another core did not recover"));
+        return Err(StartError::failed("recovery failed on another core"));
     }
     let net = Net::new(
         net_settings(&shared),
@@ -265,7 +266,9 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
     if core.id == CoreId(0) && !shared.first_users.is_empty() {
         let added = core.add_first_users(shared.first_users.clone()).await;
         added.map_err(|e| {
-            StartError::failed(format!("the users of `ringlog cluster init`: {e}; start again"))
+            StartError::failed(format!(
+                "failed to create the users from `ringlog cluster init`: {e}; restart the broker to retry"
+            ))
         })?;
     }
     let mut beside = vec![spawn(net.clone().run_sweep())];
@@ -352,7 +355,7 @@ impl Serving {
         while store::ops_in_flight() > 0 && clock::now().mono < give_up {
             sleep(Duration::from_millis(1)).await;
         }
-        closed.map_err(|e| format!("core {} did not close cleanly: {e}", core.id.0))
+        closed.map_err(|e| format!("core {} did not shut down cleanly: {e}", core.id.0))
     }
 }
 

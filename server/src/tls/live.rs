@@ -138,7 +138,10 @@ pub fn on_change(sources: Vec<String>, renew: impl Fn() -> Result<(), Unusable> 
         let result = renew();
         awaits_validity = matches!(result, Err(Unusable::Certificate(_, CertificateDefect::NotValidYet)));
         match result {
-            Ok(()) => tracing::info!(files = sources.join(", "), "read again: new connections use it"),
+            Ok(()) => tracing::info!(
+                files = sources.join(", "),
+                "reloaded changed key or certificate files for new connections"
+            ),
             Err(_) if awaits_validity && !has_changed => {}
             Err(error) => tracing::error!(%error, "reload failed; the previous contents stay in use"),
         }

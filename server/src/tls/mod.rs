@@ -1,11 +1,11 @@
-//! Encryption: what lies between a socket and who reads it, and the files that it needs.
+//! TLS sessions, and the key stores, trust stores and token signing keys that the listeners use.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `session` | one connection's, without its socket: bytes in, bytes out |
-//! | `live` | keys and certificates, read again when their files change |
-//! | `files` | reads them |
-//! | `issuer` | the public keys that sign tokens |
+//! | `session` | The TLS state of one connection, independent of its socket |
+//! | `reload` | Reloads keys and certificates when their files change |
+//! | `files` | Reads key stores, trust stores and revocation lists |
+//! | `issuer` | Reads or fetches the JWKS of an OAuth token issuer |
 
 mod files;
 mod issuer;

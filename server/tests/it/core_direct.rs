@@ -205,5 +205,5 @@ fn a_listener_that_is_not_there_or_has_no_ports_for_all_cores_is_refused() {
     let error = refused(&["listeners=PLAINTEXT://127.0.0.1:0", "net.core_direct=CORES"]);
     assert!(error.contains("no listener is named CORES"), "{error}");
     let error = refused(&["listeners=PLAINTEXT://127.0.0.1:65535", "net.core_direct=PLAINTEXT"]);
-    assert!(error.contains("core 1 has no port"), "{error}");
+    assert!(error.contains("the port of core 1 would exceed 65535"), "{error}");
 }

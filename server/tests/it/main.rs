@@ -15,6 +15,7 @@ mod fetch_turns_and_waits;
 mod harness;
 mod hostile_batches;
 mod hostile_frames;
+mod metrics_reference;
 mod moving_connections;
 mod own_certificates;
 mod pages;

@@ -48,7 +48,7 @@ fn a_browser_request_from_another_site_is_refused() {
 #[test]
 fn the_page_for_people_shows_topics_and_that_all_is_well() {
     let page = ask(&broker(), &["GET / HTTP/1.1\r\n\r\n"]);
-    assert!(page.contains("Content-Type: text/html") && page.contains("Everything is in order"), "{page}");
+    assert!(page.contains("Content-Type: text/html") && page.contains("This broker is healthy"), "{page}");
     assert!(page.contains("<td>orders<td>2<td>2<td>"), "two partitions, two records: {page}");
 }
 

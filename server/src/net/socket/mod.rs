@@ -1,16 +1,16 @@
-//! The one place through which the broker reaches sockets: accept, dial, receive, send, close.
+//! The socket operations of client and inter-broker connections: accept, connect, receive, send and close.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `bind` | ports: one bound socket per core and listener |
-//! | `ring` | listeners and connections on the executor's ring |
-//! | `on_glommio` | how they wait where that is glommio's |
-//! | `tls` | connections whose bytes are encrypted |
-//! | `either` | a connection of either kind |
+//! | `bind` | Binds one socket per core and listener |
+//! | `ring` | Listeners and connections on the executor's io_uring |
+//! | `on_glommio` | The fallback for executors that use glommio's rings |
+//! | `tls` | TLS connections |
+//! | `any_socket` | A connection that is either plaintext or TLS |
 //!
-//! [`Listener`] and [`Socket`] say what the rest of `net` counts on. `server/tests/it/sockets` holds every implementation to
-//! it, each rule a test of its own, so that another ring can take the place of this one. The admin pages are no part of it:
-//! they must answer when a core does not, so they have a thread, and the blocking sockets of `std`.
+//! [`Listener`] and [`Socket`] define the contract that the rest of `net` relies on. `server/tests/it/sockets` tests
+//! each rule against every implementation, so the I/O backend can be replaced. The admin endpoint uses blocking `std`
+//! sockets on its own thread instead, because it must respond even when a core is stuck.
 
 mod bind;
 mod either;
