@@ -1,2 +1,2 @@
-# The binary knows its own words.
+# Generated at load time, so that the completions match the installed binary.
 eval "$(ringlog completions bash)"

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: what somebody has to look at, and where to begin.
+# Prometheus alerting rules for Ringlog. Each description gives the first troubleshooting step.
 groups:
   - name: ringlog
     rules:
@@ -7,79 +7,79 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Its log says why: journalctl -u ringlog."
+          summary: "Broker {{ $labels.instance }} is unreachable"
+          description: "Check the broker log with journalctl -u ringlog."
       - alert: RinglogOffline
         expr: max by (instance) (ringlog_offline) > 0
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} cannot write its journal and takes no records"
-          description: "/health of its admin address names the cause. Reads go on, and it comes back by itself once the disk can be written."
+          summary: "Broker {{ $labels.instance }} cannot write its journal and is rejecting produce requests"
+          description: "See /health on the admin endpoint for the cause. Reads still work, and writes resume automatically when the disk is writable again."
       - alert: RinglogPartitionsOffline
         expr: sum by (instance) (ringlog_partitions_offline + ringlog_partitions_fenced) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} take no records"
-          description: "A file of theirs cannot be written, or their journal was damaged: /health and /damage of its admin address."
+          summary: "{{ $value }} partitions on {{ $labels.instance }} are offline or quarantined and reject writes"
+          description: "A partition file cannot be written, or the journal is corrupt. See /health and /damage on the admin endpoint."
       - alert: RinglogPartitionsWithoutLeader
         expr: sum by (job) (ringlog_offline_partitions_count) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions have no leader: nobody can write or read them"
-          description: "ringlog cluster status names them and the brokers that hold them. Start the one that is out of reach."
+          summary: "{{ $value }} partitions have no leader and cannot be read or written"
+          description: "Run ringlog cluster status to list the partitions and their replicas, then start the unreachable brokers."
       - alert: RinglogUncleanElection
         expr: sum by (job) (increase(ringlog_unclean_leader_elections_total[15m])) > 0
         labels: { severity: critical }
         annotations:
-          summary: "A replica leads that was not in sync: records that were acknowledged are lost"
-          description: "The log of a broker names the partitions, and the offset behind which each lost what it had (RECORDS ARE LOST)."
+          summary: "Unclean leader election: acknowledged records may have been lost"
+          description: "Search the broker logs for RECORDS ARE LOST to find the affected partitions and offsets."
       - alert: RinglogNobodyLeadsTheMetadata
         expr: sum by (job) (ringlog_active_controller_count) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "The metadata quorum has no leader: no topic can be changed, and no partition gets another leader"
-          description: "It takes more than half of the brokers that vote on them (`ringlog cluster` names them). Start those that are out of reach."
+          summary: "No active controller: topic changes and leader elections are blocked"
+          description: "The metadata quorum needs a majority of its voters. Run ringlog cluster status, then start the unreachable brokers."
       - alert: RinglogUnderReplicated
         expr: sum by (job) (ringlog_under_replicated_partitions) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} partitions have fewer in-sync replicas than replicas"
-          description: "ringlog cluster status names them. A broker is out of reach, or does not keep up."
+          summary: "{{ $value }} partitions are under-replicated"
+          description: "A broker is unreachable or lagging. Run ringlog cluster status to list the partitions."
       - alert: RinglogDiskNearlyFull
         expr: min by (instance) (ringlog_disk_free_bytes) < 2 * max by (instance) (ringlog_disk_floor_bytes)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left"
-          description: "Producers are refused below ringlog_disk_floor_bytes. Shorten retention.ms, or delete topics or records: no restart is needed."
+          summary: "Broker {{ $labels.instance }} has only {{ $value | humanize1024 }}B of free disk space"
+          description: "Produce requests are rejected when free space falls below ringlog_disk_floor_bytes. Reduce retention.ms, or delete topics or records. No restart is needed."
       - alert: RinglogProducersRefused
         expr: max by (instance) (ringlog_disk_level) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses producers: its disk is full"
-          description: "Shorten retention.ms, or delete topics or records: no restart is needed."
+          summary: "Broker {{ $labels.instance }} is rejecting produce requests because its disk is full"
+          description: "Reduce retention.ms, or delete topics or records. No restart is needed."
       - alert: RinglogDamage
         expr: sum by (instance) (ringlog_damaged_ranges) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has fenced {{ $value }} damaged ranges of its logs"
-          description: "/damage names the offsets. The disk is losing bytes: replace it, and put the ranges back from a copy."
+          summary: "Broker {{ $labels.instance }} has quarantined {{ $value }} corrupt log ranges"
+          description: "See /damage on the admin endpoint for the offsets. The disk may be failing: replace it, and restore the data from a replica or a backup."
       - alert: RinglogClockHeld
         expr: max by (instance) (ringlog_clock_held) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The wall clock of {{ $labels.instance }} jumped, and nothing is deleted for its age by it"
-          description: "If the clock is right now: ringlog clock accept."
+          summary: "The wall clock of {{ $labels.instance }} jumped; time-based retention is ignoring the jump"
+          description: "If the new time is correct, run ringlog clock accept. Otherwise correct the system clock."
       - alert: RinglogGroupBehind
         expr: max by (instance, group, topic) (ringlog_group_lag_seconds) > 300
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
-          description: "ringlog group describe {{ $labels.group }} says whose partitions wait."
+          summary: "Consumer group {{ $labels.group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}"
+          description: "Run ringlog group describe {{ $labels.group }} to see the lagging partitions and their consumers."

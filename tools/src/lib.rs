@@ -1,11 +1,12 @@
-//! What the one binary `ringlog` is made of.
+//! The implementation of the `ringlog` binary.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`cli`] | the command line: subcommands, help, exit codes |
-//! | [`log`] | reading a data directory offline: dump and verify |
+//! | [`cli`] | Argument parsing, the client and admin commands, and exit codes |
+//! | [`log`] | Offline inspection and verification of data directories |
 //!
-//! The broker is the crate `server`; `bench` and `report` are the crate `perf`.
+//! The `server` crate implements the broker. The `perf` crate implements `bench`, `report` and the Kafka client that
+//! the commands use.
 
 pub mod cli;
 pub mod log;

@@ -1,4 +1,4 @@
-//! `ringlog`: the broker, its load generator and its tools in one binary.
+//! Entry point of the `ringlog` binary, which contains the broker, the load generator and the admin tools.
 
 use std::process::ExitCode;
 

@@ -14,16 +14,17 @@ use super::{certs, exit, init, recover, serve};
 
 const STATUS_CODES: &str = "\
 Exit codes:
-  0  all is well
-  4  no broker answers
-  5  a broker is out of reach, a partition has no leader or fewer in-sync replicas
-     than replicas, or no broker that answers leads the metadata quorum";
+  0  the cluster is healthy
+  4  no broker is reachable
+  5  a broker is unreachable, a partition is leaderless or under-replicated,
+     or there is no reachable active controller";
 
 const GROWING: &str = "\
-A cluster grows by a broker that is started with an empty data directory, an id
-of its own, and the address of one that runs:
+To add a broker, start it with an empty data directory, an unused ID and the
+inter-broker address of a running broker:
   ringlog cluster join HOST:9091 --id 4 --interbroker 9091 --data DIR
-New topics get replicas there; `ringlog cluster add 4` brings others.";
+It receives replicas of new topics. To move existing replicas to it, run:
+  ringlog cluster add 4";
 
 /// `ringlog cluster`
 #[derive(Args, Clone, Debug)]
@@ -39,34 +40,34 @@ pub struct ClusterArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum ClusterCommand {
-    /// Show its id, its brokers, who leads its metadata, and partitions that lack a leader or a replica; this is the default
+    /// Show the cluster ID, brokers, active controller, and leaderless or under-replicated partitions (default)
     #[command(visible_alias = "info")]
     Describe,
-    /// The same for scripts and alarms: the exit code says whether all is well
+    /// Check cluster health: print the same as `describe`, and exit with 5 if the cluster is unhealthy
     #[command(after_help = STATUS_CODES)]
     #[command(alias = "health")]
     Status,
-    /// Print its id alone
+    /// Print the cluster ID
     Id,
-    /// Give a data directory its first SCRAM users, before its broker starts
+    /// Add the initial SCRAM users to a data directory before its broker starts
     Init(init::InitArgs),
-    /// Make keys and certificates for brokers and clients
+    /// Generate TLS keys and certificates for brokers and clients
     Certs(certs::CertsArgs),
-    /// Run a broker that joins a cluster, as `ringlog serve` does with these three settings
+    /// Run a broker that joins an existing cluster; accepts all options of `ringlog serve`
     Join(serve::JoinArgs),
-    /// Wait for a broker to join, open it for replicas, and rebalance
+    /// Wait for a new broker to join, uncordon it, and rebalance the cluster
     Add(AddArgs),
-    /// Spread bytes, replicas and leaders over brokers, disks and racks, while clients work
+    /// Balance data, replicas and leaders across brokers and racks while the cluster stays online
     Rebalance(RebalanceArgs),
-    /// Move everything off a broker, wait until it is stopped, and forget it
+    /// Remove a broker permanently: move its replicas away, wait for it to be stopped, and unregister it
     #[command(visible_alias = "drain")]
     Decommission(DecommissionArgs),
-    /// Restart the metadata quorum from a surviving broker after most voters are lost for good
+    /// Restart the metadata quorum from a surviving broker after a majority of the voters is permanently lost
     Recover(recover::RecoverArgs),
-    /// Forget a broker that is gone for good and holds nothing
+    /// Unregister a broker that is permanently stopped and has no replicas
     #[command(visible_alias = "unregister")]
     Remove {
-        /// Its id
+        /// ID of the broker to unregister
         #[arg(value_name = "ID")]
         node: i32,
     },
@@ -92,7 +93,7 @@ pub struct BrokerArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum BrokerCommand {
-    /// List brokers: address, rack, how many partitions each leads and holds; this is the default
+    /// List brokers with their address, rack, leader count and replica count (default)
     #[command(visible_alias = "ls")]
     List,
 }

@@ -13,13 +13,15 @@ use auth::authority::Authority;
 use super::output::{Look, print_json};
 
 const FILES: &str = "\
-Files (those that exist are kept, so run it again for more hosts and clients):
+Existing files are kept, so you can rerun this to add hosts and clients.
+
+Files and the settings that use them:
   HOST.pem              ssl.keystore.location of that broker
-  HOST-interbroker.pem  its interbroker.ssl.keystore.location
+  HOST-interbroker.pem  interbroker.ssl.keystore.location of that broker
   NAME-client.pem       ssl.keystore.location of the client User:CN=NAME
   ca.pem                ssl.truststore.location of clients and brokers
   interbroker-ca.pem    interbroker.ssl.truststore.location
-  *.key                 the authorities' keys: keep them off the brokers";
+  *.key                 CA private keys; do not copy them to the brokers";
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -30,23 +32,27 @@ const AUTHORITY_DAYS: u32 = 7300;
 #[derive(clap::Args, Clone, Debug)]
 #[command(after_help = FILES)]
 pub(super) struct CertsArgs {
-    /// Where the files go
+    /// Output directory
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// The names and addresses of one broker, comma-separated; may be repeated
+    /// Host names and IP addresses of one broker, comma-separated; repeat for each broker
     #[arg(long, value_name = "NAMES", value_parser = name, required_unless_present = "client")]
     host: Vec<String>,
-    /// A client that shows a certificate; may be repeated
+    /// Name of a client that authenticates with a certificate; may be repeated
     #[arg(long, value_name = "NAME", value_parser = name)]
     client: Vec<String>,
-    /// How long the certificates hold
+    /// Validity period of the certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
 }
 
 fn name(text: &str) -> Result<String, &'static str> {
     let is_bad = |part: &str| ["", "ca", "interbroker-ca"].contains(&part) || part.contains(['/', ' ']);
-    if text.split(',').any(is_bad) { Err("it cannot name a file of its own") } else { Ok(text.to_owned()) }
+    if text.split(',').any(is_bad) {
+        Err("a name must not be empty, contain '/' or a space, or be ca or interbroker-ca")
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
 /// From yesterday on: clocks differ.
@@ -73,7 +79,10 @@ pub(super) fn run(args: &CertsArgs, look: Look) -> anyhow::Result<()> {
     let mut authority = |file: &str, name: &str| {
         let (key, certificate) = (format!("{file}.key"), format!("{file}.pem"));
         let is_lost = args.out.join(&certificate).exists() && !args.out.join(&key).exists();
-        anyhow::ensure!(!is_lost, "{certificate} is there without {key}: put the key back to sign with it");
+        anyhow::ensure!(
+            !is_lost,
+            "{certificate} exists but its key {key} is missing; restore the key to sign certificates"
+        );
         let authority = Authority::with_key(name, &keep(key, Authority::new(name)?.key_pem())?)?;
         keep(certificate, authority.certificate_pem(&valid_for(AUTHORITY_DAYS))?)?;
         Ok(authority)
@@ -92,7 +101,9 @@ pub(super) fn run(args: &CertsArgs, look: Look) -> anyhow::Result<()> {
     }
     match look {
         Look::Json => print_json([("written", written.into())]),
-        Look::Text if written.is_empty() => println!("all files are there: remove one to have it made anew"),
+        Look::Text if written.is_empty() => {
+            println!("all files already exist; delete a file to regenerate it")
+        }
         Look::Text => written.iter().for_each(|path| println!("wrote {path}")),
     }
     Ok(())

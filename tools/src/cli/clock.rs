@@ -18,7 +18,7 @@ use super::output::{Output, print_json};
 pub struct ClockArgs {
     #[command(subcommand)]
     command: Option<ClockCommand>,
-    /// The broker's admin endpoint (`admin.listen`); https://HOST:PORT where it speaks TLS
+    /// The broker's admin endpoint (`admin.listen`); use https://HOST:PORT for TLS
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9644", value_parser = admin_address, global = true)]
     admin: String,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub struct ClockArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum ClockCommand {
-    /// Say that the wall clock is right although it jumped: what is too old by it is deleted
+    /// Accept the wall clock after a jump; retention then deletes the data that has expired by the new time
     Accept,
 }
 
@@ -54,10 +54,11 @@ pub fn run(args: &ClockArgs) -> anyhow::Result<()> {
         .lines()
         .map(serde_json::from_str)
         .collect::<Result<_, _>>()
-        .with_context(|| format!("{} answered what is no judgement of a clock", args.admin))?;
+        .with_context(|| format!("{} returned an invalid clock status", args.admin))?;
     // All cores look at the same clocks; one that looked a moment earlier may not know yet.
     let worst = cores.iter().max_by_key(|core| (core.held, core.ahead_ms));
-    let worst = worst.with_context(|| format!("{} has no cores yet: ask again", args.admin))?;
+    let worst =
+        worst.with_context(|| format!("the broker at {} is still starting; try again", args.admin))?;
     if args.output.look().is_json() {
         print_json([
             ("held", worst.held.into()),
@@ -75,14 +76,14 @@ pub fn run(args: &ClockArgs) -> anyhow::Result<()> {
 fn text(judged: &Judged) -> String {
     let (wall, believed) = (utc(judged.wall_ms), utc(judged.believed_ms));
     if !judged.held {
-        return format!("The wall clock is {}: {wall}\n", paint(Verdict::Good, "believed"));
+        return format!("The wall clock is {}: {wall}\n", paint(Verdict::Good, "trusted"));
     }
     format!(
         "{}: the wall clock jumped {} ahead\n\
-         it says    {wall}\n\
-         age is by  {believed}\n\
-         Nothing is deleted for its age by the jump. If the clock is right: `ringlog clock accept`.\n\
-         If it is not, set it right. If it stays as it is, it is believed in {}.\n",
+         wall clock       {wall}\n\
+         retention clock  {believed}\n\
+         Retention ignores the jump. If the new time is correct, run `ringlog clock accept`.\n\
+         Otherwise correct the system clock, or the new time will be accepted in {}.\n",
         paint(Verdict::Bad, "HELD"),
         span(judged.ahead_ms.unsigned_abs()),
         span(judged.steady_in_ms),
@@ -121,7 +122,7 @@ mod tests {
         }
         assert_eq!(
             text(&Judged { held: false, ..jumped }),
-            "The wall clock is believed: 23 November 2025, 04:00:00 UTC\n"
+            "The wall clock is trusted: 23 November 2025, 04:00:00 UTC\n"
         );
     }
 }

@@ -178,7 +178,7 @@ impl Cluster {
             metadata::Request { topics, allow_auto_topic_creation: false, ..metadata::Request::default() };
         let answer: metadata::Response<'_> = self.first.call(&request)?;
         if answer.error_code.is_err() {
-            return Err(refused("learn of the topics", answer.error_code, None));
+            return Err(refused("fetch topic metadata", answer.error_code, None));
         }
         let member = |b: metadata::Broker<'_>| {
             let rack = b.rack.map(Cow::into_owned);
@@ -239,7 +239,7 @@ impl Cluster {
                 client.call(&describe_log_dirs::Request { topics: None })?;
             let code = answer.results.iter().map(|dir| dir.error_code).find(|code| code.is_err());
             if let Some(code) = code.or(Some(answer.error_code).filter(|code| code.is_err())) {
-                return Err(refused(format!("describe the disk of broker {node}"), code, None));
+                return Err(refused(format!("describe the log directories of broker {node}"), code, None));
             }
             for topic in answer.results.into_iter().flat_map(|dir| dir.topics) {
                 for p in topic.partitions {

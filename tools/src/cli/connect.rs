@@ -11,8 +11,8 @@ const DEFAULT: &str = "127.0.0.1:9092";
 /// Where the brokers are.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Brokers {
-    /// Brokers to talk to, comma-separated: the first that answers tells of the others; without a port, 9092 [default:
-    /// bootstrap.servers of --command-config, or 127.0.0.1:9092]
+    /// Bootstrap brokers, comma-separated; the port defaults to 9092 [default: bootstrap.servers from --command-config,
+    /// or 127.0.0.1:9092]
     #[arg(
         long,
         short,

@@ -19,10 +19,10 @@ use super::table::{folded, table, terminal_columns};
 /// `ringlog doctor`
 #[derive(Args, Clone, Debug)]
 pub struct DoctorArgs {
-    /// Where a broker would keep its data [default: as of `ringlog bench`]
+    /// Data directory to check [default: the one that `ringlog bench` uses]
     #[arg(long, value_name = "DIR", default_value_os_t = perf::places::data(), hide_default_value = true)]
     data: PathBuf,
-    /// A broker's settings: also say which of its ports are open to strangers
+    /// Broker configuration file to check for unsecured ports
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -202,7 +202,8 @@ fn memlock(limit: Option<u64>) -> [Finding; 2] {
             "memlock for registered buffers",
             MEMLOCK_BYTES_WANTED,
             Severity::Note,
-            "ulimit -l unlimited (systemd: LimitMEMLOCK=infinity); without it buffers are not registered, which works",
+            "ulimit -l unlimited (systemd: LimitMEMLOCK=infinity); optional, because the broker also \
+             runs with unregistered buffers",
         ),
     ]
 }
@@ -234,7 +235,8 @@ fn disk(data: &Path) -> Vec<Finding> {
             },
             severity: Severity::Fatal,
             passed: direct.is_ok(),
-            fix: "choose a directory on ext4 or XFS with --data (not tmpfs, overlay or a network)",
+            fix: "choose a directory on ext4 or XFS with --data (not tmpfs, overlayfs or a network file \
+             system)",
         },
         Finding {
             condition: "free disk space",
@@ -264,7 +266,8 @@ fn clocksource(current: &str) -> Finding {
         passed: matches!(current, "tsc" | "kvm-clock" | "arch_sys_counter" | ""),
         current: current.to_string(),
         severity: Severity::Warning,
-        fix: "echo tsc > /sys/devices/system/clocksource/clocksource0/current_clocksource; others cost a system call a reading",
+        fix: "echo tsc > /sys/devices/system/clocksource/clocksource0/current_clocksource; other clock \
+         sources need a system call for every clock read",
     }
 }
 

@@ -18,11 +18,11 @@ const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
 const UNCLEAN_HELP: &str = "\
-An unclean election loses records. Where every replica that is in sync is
-gone for good, one that was not in sync leads. What was acknowledged and it
-does not have is lost, and stays lost when the others come back: they drop it
-too. Consumers that were further go on where auto.offset.reset says. If a
-broker that is in sync can be started again, start it instead.";
+An unclean election can lose acknowledged records. It elects an out-of-sync
+replica when no in-sync replica is available. Records that the new leader lacks
+are lost permanently: the other replicas truncate them when they return.
+Consumers beyond the new log end offset resume according to auto.offset.reset.
+If you can restart a broker that has an in-sync replica, do that instead.";
 
 /// `ringlog partition elect`
 #[derive(Args, Clone, Debug)]
@@ -30,13 +30,13 @@ broker that is in sync can be started again, start it instead.";
 pub(super) struct ElectArgs {
     #[command(flatten)]
     topics: Topics,
-    /// Only these partitions
+    /// Partitions to elect leaders for, comma-separated [default: all]
     #[arg(long, short, value_name = "PARTITIONS", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Where no replica in sync is there to lead, let one lead that is not: WHAT IT LACKS IS LOST FOR GOOD
+    /// Elect an out-of-sync replica if no in-sync replica is available. THIS CAN PERMANENTLY LOSE RECORDS
     #[arg(long)]
     unclean: bool,
-    /// Do not ask before records are lost
+    /// Do not ask for confirmation of an unclean election
     #[arg(long, short, requires = "unclean")]
     yes: bool,
 }
@@ -71,7 +71,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ElectArgs, look: Look) -> anyhow
         let (code, detail) = told.get(&place)?;
         let is_failure = code.is_err() && *code != ErrorCode::ElectionNotNeeded;
         is_failure
-            .then(|| refused(format!("elect a leader of {}/{}", place.0, place.1), *code, detail.clone()))
+            .then(|| refused(format!("elect a leader for {}/{}", place.0, place.1), *code, detail.clone()))
     });
     failed.map_or(Ok(()), |error| Err(error.into()))
 }
@@ -85,11 +85,14 @@ fn warning(topics: &[TopicInfo]) -> String {
         topics.iter().flat_map(|topic| &topic.partitions).flat_map(|p| p.isr.iter().copied()).collect();
     let in_sync: Vec<String> = in_sync.iter().map(i32::to_string).collect();
     match &in_sync[..] {
-        [] => format!("go on with what is left of {partitions}"),
-        [one] => format!("lose for good what only broker {one} has of {partitions}, also if it comes back"),
+        [] => format!("elect out-of-sync leaders for {partitions} and lose any records that they lack"),
+        [one] => format!(
+            "permanently lose the records of {partitions} that only broker {one} has, even if it returns"
+        ),
         all => {
             format!(
-                "lose for good what only brokers {} have of {partitions}, also if they come back",
+                "permanently lose the records of {partitions} that only brokers {} have, even if they \
+                 return",
                 all.join(", ")
             )
         }
@@ -150,7 +153,7 @@ fn show(topics: &[TopicInfo], told: &Told, leaders: &HashMap<Place, i32>, look: 
         return print_json([("elected", elected.iter().map(one).collect::<Vec<_>>().into())]);
     }
     for ((topic, partition), leader) in &elected {
-        let leader = leader.map_or("nobody".to_owned(), |node| format!("broker {node}"));
+        let leader = leader.map_or("no broker".to_owned(), |node| format!("broker {node}"));
         println!("{leader} leads {topic}/{partition}");
     }
     if elected.is_empty() {

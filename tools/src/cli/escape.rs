@@ -19,10 +19,10 @@ pub(super) fn escaped(rest: &mut Chars<'_>) -> Result<u8, String> {
         Some('x') => {
             let digits: String = rest.take(2).collect();
             let value = u8::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 2);
-            value.ok_or_else(|| format!("\\x{digits} is no byte: write two digits, as in \\x1f"))
+            value.ok_or_else(|| format!("invalid escape \\x{digits}: use two hex digits, as in \\x1f"))
         }
-        Some(other) => Err(format!("\\{other} stands for nothing: known are {KNOWN}")),
-        None => Err(r"a lone \ at the end; write \\".to_owned()),
+        Some(other) => Err(format!("unknown escape \\{other}: supported escapes are {KNOWN}")),
+        None => Err("trailing backslash: use \\\\ for a literal backslash".to_owned()),
     }
 }
 

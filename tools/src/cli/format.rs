@@ -77,7 +77,7 @@ impl FromStr for Format {
             // A word alone would be printed for each record, which nobody wants.
             word if word.len() > 2 && word.bytes().all(|b| b.is_ascii_alphabetic()) => {
                 return Err(format!(
-                    "{text} is no format: json, text, hex, base64, or a text with verbs, as %k=%v\\n"
+                    "unknown format {text}: use json, text, hex, base64, or a template such as %k=%v\\n"
                 ));
             }
             _ => {}
@@ -98,8 +98,8 @@ impl FromStr for Format {
                     Some('v' | 's') => Ok(Part::Value(coding(&mut chars))),
                     Some('V' | 'S') => Ok(Part::ValueBytes),
                     Some('h') => Ok(Part::Headers),
-                    Some(verb) => return Err(format!("%{verb} is no verb; see --help")),
-                    None => return Err("a lone % at the end; write %%".to_owned()),
+                    Some(verb) => return Err(format!("unknown placeholder %{verb}; see --help")),
+                    None => return Err("trailing %: use %% for a literal percent sign".to_owned()),
                 },
                 c => {
                     plain.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());

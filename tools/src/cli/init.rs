@@ -14,10 +14,11 @@ use super::output::{Look, print_json};
 /// `ringlog cluster init`
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct InitArgs {
-    /// The data directory of any one broker, new or not
+    /// New or existing data directory of any one broker in the cluster
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// As for kafka-storage: 'SCRAM-SHA-512=[name=admin,password=…]'; without a password it is a line of standard input
+    /// User to add, in kafka-storage syntax: 'SCRAM-SHA-512=[name=admin,password=…]'. If the password is omitted, it is
+    /// read from standard input
     #[arg(long, value_name = "USER", required = true)]
     add_scram: Vec<String>,
 }
@@ -27,14 +28,17 @@ pub(super) fn run(args: &InitArgs, look: Look) -> anyhow::Result<()> {
     let users: Option<Credentials> = args.add_scram.iter().map(|text| user(text)).collect();
     let users = users.ok_or_else(|| {
         Usage::new(format!(
-            "write --add-scram 'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'; iterations= takes {ITERATIONS_MIN} to {ITERATIONS_MAX}"
+            "expected --add-scram 'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'; the optional \
+             iterations= must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}"
         ))
     })?;
     let names: Vec<String> = users.keys().map(|key| key.user.clone()).collect();
     server::leave_first_users(&args.data, users).with_context(|| args.data.display().to_string())?;
     match look {
         Look::Json => print_json([("users", names.into())]),
-        Look::Text => println!("the broker's next start adds, unless they exist: {}", names.join(", ")),
+        Look::Text => {
+            println!("users to be created at the next broker start, unless they exist: {}", names.join(", "))
+        }
     }
     Ok(())
 }

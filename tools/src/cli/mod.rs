@@ -1,7 +1,21 @@
-//! The command line: one binary, its subcommands, their exit codes.
+//! The `ringlog` command line: argument parsing, logging setup and dispatch to the subcommands.
 //!
-//! Results go to standard output, everything else to standard error, so that output can be piped.
-//! Errors are one sentence with the way out; their codes are in [`exit`].
+//! Results go to standard output and diagnostics to standard error, so that results can be piped. An error is printed
+//! as one line and mapped to an exit code by [`exit`]. Administrative commands use the Kafka protocol, so they also
+//! work with other Kafka-compatible brokers.
+//!
+//! Each public module other than `exit` implements top-level commands. The other modules are:
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `certs`, `init`, `placement`, `recover`, `status` | Subcommands of `ringlog cluster` |
+//! | `elect`, `settings` | `ringlog partition elect` and `ringlog serve --list-settings` |
+//! | `connect`, `cluster` | Connection options, broker connections and cluster metadata |
+//! | `offsets`, `quorum`, `reassign`, `replica_lag`, `time_lag` | Requests that several commands share |
+//! | `escape`, `names`, `pattern`, `time_args` | Argument parsers |
+//! | `format`, `output`, `table` | Record templates, JSON output and tables |
+//!
+//! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
 pub mod acl;
 mod age;
@@ -59,37 +73,41 @@ use server::config::{Config, Sources};
 
 const EXAMPLES: &str = "\
 Examples:
-  ringlog                                 our own broker under load, a report
-  ringlog bench --depth 1 --producers 1   one request at a time: latency
-  ringlog bench --brokers kafka:9092      the same load on any broker
-  ringlog bench versus kafka --quick      Apache Kafka and ours in turns
-  ringlog bench floors                    what the machine does without any
-  ringlog bench compare partitions=6 partitions=600   which is faster?
-  ringlog report compare base/ new/       the same for runs that are there
-  ringlog serve --data /var/lib/ringlog   a broker on port 9092
+  ringlog                                 benchmark a temporary local broker
+  ringlog bench --depth 1 --producers 1   measure single-request latency
+  ringlog bench --brokers kafka:9092      benchmark any Kafka-compatible broker
+  ringlog bench versus kafka --quick      compare Ringlog with Apache Kafka
+  ringlog bench floors                    measure the machine without a broker
+  ringlog bench compare partitions=6 partitions=600   compare two settings
+  ringlog report compare base/ new/       compare saved runs
+  ringlog serve --data /var/lib/ringlog   run a broker on port 9092
   ringlog topic create orders --partitions 12
-  ringlog produce -t orders < lines.txt   a record a line
-  ringlog consume -t orders -g payments   as a member of a group
-  ringlog group describe payments         members, offsets, lag
-  ringlog topic alter orders --replication-factor 3   while clients work
-  ringlog cluster status                  is every broker and replica there?
+  ringlog produce -t orders < lines.txt   produce one record per line
+  ringlog consume -t orders -g payments   consume as a member of a group
+  ringlog group describe payments         show members, offsets and lag
+  ringlog topic alter orders --replication-factor 3
+  ringlog cluster status                  check cluster health
   ringlog config set topic/orders retention.ms=3600000
-  ringlog clock accept                    the clock is right though it jumped
-  ringlog completions bash                for the shell; also zsh, fish …
-  ringlog doctor                          what this machine lacks, and the fix
+  ringlog clock accept                    accept a wall clock jump
+  ringlog completions bash                print shell completions
+  ringlog doctor                          check the system requirements
 
-Exit codes: 0 done · 1 failed · 2 usage · 3 precondition · 4 no connection
-5 data check · 6 invalid run · 10 regression · 99 limit not held
-130 interrupted";
+Exit codes:
+  0  success                    5  data or health check failed
+  1  failure                    6  invalid benchmark run
+  2  usage error               10  performance regression
+  3  precondition not met      99  benchmark limit violated
+  4  connection failed        130  interrupted";
 
-/// A Kafka-compatible broker that acknowledges only what is on disk, its load generator and its tools.
+/// A Kafka-compatible broker that is durable by default, with a load generator and admin tools.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "ringlog", version = server::BUILD, after_help = EXAMPLES, max_term_width = 110)]
 pub struct Cli {
-    /// How the log on standard error looks [default: pretty on a terminal, else json]; RINGLOG_LOG=warn chooses lines
+    /// Format of the log on standard error; set the level with RINGLOG_LOG, such as RINGLOG_LOG=warn [default: pretty
+    /// on a terminal, otherwise json]
     #[arg(long, global = true, value_enum, help_heading = "Global")]
     pub log_format: Option<LogFormat>,
-    /// What to do; nothing means `bench`
+    /// The subcommand to run; defaults to `bench`.
     #[command(subcommand)]
     pub command: Option<Command>,
 }
@@ -97,9 +115,9 @@ pub struct Cli {
 /// How log lines look.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text
     Pretty,
-    /// For machines: one object a line.
+    /// One JSON object per line
     Json,
 }
 
@@ -108,11 +126,11 @@ pub enum LogFormat {
 pub enum Command {
     /// Run a broker
     Serve(serve::ServeArgs),
-    /// Put a load on a broker (one of our own, or any), check every record, write a report
+    /// Benchmark Ringlog or any Kafka-compatible broker, verify every record, and write a report
     Bench(Box<Bench>),
-    /// Compare runs, measure the machine's noise, draw pages again
+    /// Compare saved benchmark runs, measure run-to-run noise, and regenerate reports
     Report(ReportArgs),
-    /// Show the cluster: its id, its brokers, and whether every partition is well
+    /// Check cluster health, add and remove brokers, and rebalance replicas
     Cluster(broker::ClusterArgs),
     /// List brokers
     #[command(alias = "brokers")]
@@ -120,42 +138,42 @@ pub enum Command {
     /// Create, list, describe, alter and delete topics
     #[command(alias = "topics")]
     Topic(topic::TopicArgs),
-    /// Show who has each partition, who is in sync, and what is on its way to other brokers; elect leaders
+    /// Show partition leaders, ISRs and reassignments, and elect leaders
     #[command(alias = "partitions")]
     Partition(partition::PartitionArgs),
     /// List, describe, reset and delete consumer groups
     #[command(alias = "groups")]
     Group(group::GroupArgs),
-    /// List and describe transactions, and abort those that hang
+    /// List and describe transactions, and find and abort hanging ones
     #[command(alias = "transactions")]
     Txn(txn::TxnArgs),
-    /// List, describe, set and delete settings of topics and brokers
+    /// Show and change the settings of topics, groups and brokers
     #[command(alias = "configs")]
     Config(config::ConfigArgs),
-    /// Create, list, update and delete users who log in by SCRAM
+    /// Create, list, update and delete SCRAM users
     #[command(alias = "users")]
     User(user::UserArgs),
-    /// Create, list and delete ACLs: who may do what
+    /// Create, list and delete ACLs
     #[command(alias = "acls")]
     Acl(Box<acl::AclArgs>),
-    /// List, set and delete quotas of users, client ids and addresses
+    /// List, set and delete quotas for users, client IDs and IP addresses
     #[command(alias = "quotas")]
     Quota(quota::QuotaArgs),
-    /// Send standard input to a topic, line by line
+    /// Produce records from standard input, one per line
     Produce(produce::ProduceArgs),
-    /// Print a topic's records
+    /// Consume records and print them to standard output
     Consume(consume::ConsumeArgs),
-    /// Show whether a running broker believes its wall clock, and accept it after a jump
+    /// Show whether a broker has detected a wall clock jump, and accept the new time
     Clock(clock::ClockArgs),
-    /// Look into a data directory offline
+    /// Inspect, verify or seal the data directory of a stopped broker
     Log(LogArgs),
-    /// Say what this machine lacks for a fast and safe broker, and the fix
+    /// Check that this machine meets the broker's requirements, and suggest fixes
     Doctor(doctor::DoctorArgs),
-    /// Print completions for a shell
+    /// Print a shell completion script
     Completions(reference::CompletionsArgs),
     /// Print the manual page, or write one for each command
     Man(reference::ManArgs),
-    /// The same as --version
+    /// Print the version
     #[command(hide = true)]
     Version,
 }
@@ -197,7 +215,9 @@ pub fn main() -> ExitCode {
     let password_flags =
         if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
     if let Err(error) = secrets::leave_process_list(password_flags) {
-        eprintln!("ringlog: a secret stays in the process list ({error}); write ${{env:NAME}} in its place");
+        eprintln!(
+            "ringlog: cannot hide a secret from the process list ({error}); pass it as ${{env:NAME}} instead"
+        );
     }
     match log_filter() {
         Ok(filter) => start_log(cli.log_format, filter),
@@ -210,7 +230,7 @@ pub fn main() -> ExitCode {
         // Without it, printing for a reader that has gone is a panic. Consumers mind it themselves: they commit.
         let always = Arc::new(AtomicBool::new(true));
         if let Err(error) = signal_hook::flag::register_conditional_default(SIGPIPE, always) {
-            eprintln!("ringlog: cannot watch for SIGPIPE: {error}");
+            eprintln!("ringlog: cannot install the SIGPIPE handler: {error}");
         }
     }
     match run(cli.command) {
@@ -276,7 +296,8 @@ fn log_filter() -> Result<EnvFilter, exit::Usage> {
     match std::env::var("RINGLOG_LOG") {
         Ok(chosen) if !chosen.is_empty() => EnvFilter::try_new(&chosen).map_err(|e| {
             exit::Usage::new(format!(
-                "RINGLOG_LOG={chosen:?} chooses no log lines ({e}): write warn, or info,server=debug"
+                "RINGLOG_LOG={chosen:?} is not a valid log filter ({e}); examples: warn or \
+                 info,server=debug"
             ))
         }),
         _ => Ok(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"))),

@@ -34,7 +34,10 @@ impl FromStr for Moment {
             return since_epoch(&format!("{seconds}{}", &format!("{fraction:0<3}")[..3])).map(Moment);
         }
         date_time(text).map(Moment).ok_or_else(|| {
-            format!("{text:?} is no time: write 2026-11-22T07:12:30, with Z or +01:00 behind, or seconds or ms since the epoch")
+            format!(
+                "{text:?} is not a valid time: use 2026-11-22T07:12:30, optionally followed by Z or \
+             +01:00, or a Unix timestamp in seconds or milliseconds"
+            )
         })
     }
 }
@@ -44,7 +47,7 @@ impl Moment {
     /// count from zero has such times, a slip of the unit looks like one.
     pub(super) fn tell_if_unlikely(self) {
         if (1..YEAR_2001_MS).contains(&self.0) {
-            eprintln!("note: that is {}", utc(self.0.unsigned_abs()));
+            eprintln!("note: the time was interpreted as {}", utc(self.0.unsigned_abs()));
         }
     }
 }
@@ -60,7 +63,7 @@ fn since_epoch(digits: &str) -> Result<i64, String> {
     const MICROS: std::ops::Range<i64> = 100_000_000_000_000..100_000_000_000_000_000;
     /// Some minutes behind the epoch.
     const SMALL: i64 = 1_000_000;
-    let number: i64 = digits.parse().map_err(|_| format!("{digits} is too late"))?;
+    let number: i64 = digits.parse().map_err(|_| format!("timestamp {digits} is too large"))?;
     match number {
         0..SMALL => Ok(number),
         n if SECONDS.contains(&n) => Ok(n * 1_000),
@@ -68,7 +71,8 @@ fn since_epoch(digits: &str) -> Result<i64, String> {
         n if MICROS.contains(&n) => Ok(n / 1_000),
         n if n >= MICROS.end => Ok(n / 1_000_000),
         _ => Err(format!(
-            "{digits} is not clear: write 2026-11-22T07:12:30, or seconds (10 digits) or ms (13 digits) since the epoch"
+            "timestamp {digits} is ambiguous: use 2026-11-22T07:12:30, or a Unix timestamp in seconds \
+             (10 digits) or milliseconds (13 digits)"
         )),
     }
 }
@@ -139,7 +143,7 @@ impl FromStr for Stretch {
             },
         };
         seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()).map(Stretch).ok_or_else(|| {
-            format!("{text:?} is no stretch of time: write 90s, 2h, 1h30m, 7d, PT1H30M or P7D")
+            format!("{text:?} is not a valid duration; examples: 90s, 2h, 1h30m, 7d, PT1H30M, P7D")
         })
     }
 }

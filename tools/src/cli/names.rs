@@ -13,7 +13,7 @@ pub(super) type Groups = Names<true>;
 /// conflict excuses what is required.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Names<const GROUPS: bool> {
-    /// Names; NAME* and ^REGEX stand for those that are there
+    /// Names, or patterns that match existing names: NAME, NAME* or ^REGEX
     #[arg(
         required = true,
         value_name = if GROUPS { "GROUPS" } else { "TOPICS" },
@@ -47,7 +47,7 @@ impl<const GROUPS: bool> Names<GROUPS> {
             found.extend(there.iter().filter(|name| pattern.takes(name)).cloned());
             if found.len() == before {
                 let what = if GROUPS { "group" } else { "topic" };
-                anyhow::bail!("no {what} is like {text}{}", hint(text));
+                anyhow::bail!("no {what} matches {text}{}", hint(text));
             }
         }
         let mut seen = std::collections::HashSet::new();

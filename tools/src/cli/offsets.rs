@@ -33,6 +33,6 @@ impl Offsets {
             Some(Err(code)) => *code,
             None => ErrorCode::UnknownTopicOrPartition,
         };
-        Err(refused(format!("offsets of {}/{}", place.0, place.1), code, None))
+        Err(refused(format!("list the offsets of {}/{}", place.0, place.1), code, None))
     }
 }

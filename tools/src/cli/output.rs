@@ -1,5 +1,4 @@
-//! How results look: a table for people, or one JSON object with stable keys for programs.
-//! `tools/README.md` lists the keys.
+//! Output formats: text tables, or one JSON object with stable keys. `docs/reference/command-output.md` lists the keys.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -14,9 +13,9 @@ const SCHEMA_VERSION: u32 = 1;
 /// How results look.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Look {
-    /// A table.
+    /// Human-readable text
     Text,
-    /// One object with stable keys.
+    /// JSON with stable keys
     Json,
 }
 
@@ -30,7 +29,7 @@ impl Look {
 /// The flag, for every command that prints results.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(crate) struct Output {
-    /// How results look
+    /// Output format
     #[arg(
         long,
         value_enum,
@@ -40,7 +39,7 @@ pub(crate) struct Output {
         help_heading = "Global"
     )]
     format: Look,
-    /// The same as --format json, as some commands had it first
+    /// Shorthand for --format json
     #[arg(long, short = 'J', global = true, hide = true)]
     json: bool,
 }
@@ -63,7 +62,7 @@ pub(super) fn print_json<const N: usize>(fields: [(&str, Value); N]) {
 /// Asks before something is lost. `what` is what would be done, as in "delete topic orders".
 pub(super) fn confirm(what: &str) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
-        return Err(Usage::new("it takes --yes where nobody can be asked").into());
+        return Err(Usage::new("cannot ask for confirmation without a terminal; pass --yes").into());
     }
     eprint!("{what}? [y/N] ");
     std::io::stderr().flush()?;

@@ -27,13 +27,13 @@ pub struct PartitionArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum PartitionCommand {
-    /// Show who leads each partition, who is in sync, how far each replica is behind, and what moves to other brokers
+    /// Show each partition's leader, ISR, replica lag and reassignment in progress
     Describe {
-        /// Only of these topics: NAME, NAME* or ^REGEX
+        /// Topics to show: NAME, NAME* or ^REGEX [default: all]
         #[arg(value_name = "TOPICS", value_delimiter = ',')]
         topics: Vec<Pattern>,
     },
-    /// Have preferred replicas lead again; with --unclean, whoever is left where nobody in sync is
+    /// Run a preferred leader election, or an unclean leader election with --unclean
     Elect(elect::ElectArgs),
 }
 
@@ -47,7 +47,7 @@ pub fn run(args: &PartitionArgs) -> anyhow::Result<()> {
     let mut found = cluster.topics(None)?;
     found.retain(|t| topics.is_empty() || topics.iter().any(|pattern| pattern.takes(&t.name)));
     if found.is_empty() && !topics.is_empty() {
-        anyhow::bail!("no topic is like that");
+        anyhow::bail!("no topic matches the given names or patterns");
     }
     let moves = moves(&mut cluster)?;
     let lags = Lags::learn(&mut cluster, &found);

@@ -35,34 +35,34 @@ pub struct QuotaArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum QuotaCommand {
-    /// List quotas; each flag narrows the list
+    /// List the quotas that match the given filters
     #[command(visible_aliases = ["ls", "describe"])]
     List {
         #[command(flatten)]
         whose: Whose,
-        /// Those for any name of this type
+        /// Match any entity of this type
         #[arg(long, value_name = "TYPE", value_parser = TYPES)]
         any: Vec<String>,
-        /// Not those that name another type besides
+        /// Exclude entities that also have a type that the filters do not specify
         #[arg(long)]
         strict: bool,
     },
-    /// Set quotas; each holds on each broker by itself
+    /// Set quotas; each broker enforces them independently
     #[command(visible_alias = "alter")]
     Set {
         #[command(flatten)]
         whose: Whose,
-        /// producer_byte_rate, consumer_byte_rate (bytes a second, such as 10MB), request_percentage,
-        /// controller_mutation_rate; for an address connection_creation_rate
+        /// Quotas to set: producer_byte_rate, consumer_byte_rate (bytes per second, such as 10MB), request_percentage,
+        /// controller_mutation_rate, or connection_creation_rate for an IP address
         #[arg(value_name = "KEY=VALUE", value_parser = limit, required_unless_present_any = ["add", "delete"])]
         limits: Vec<(String, f64)>,
-        /// The same, as rpk and kafka-configs have it
+        /// Quotas to set, comma-separated, in the syntax of rpk and kafka-configs
         #[arg(long, alias = "add-config", value_name = "KEY=VALUE", value_delimiter = ',', value_parser = limit)]
         add: Vec<(String, f64)>,
-        /// Remove these in the same step
+        /// Quotas to remove in the same request, comma-separated
         #[arg(long, alias = "delete-config", value_name = "KEY", value_delimiter = ',')]
         delete: Vec<String>,
-        /// The broker checks, and changes nothing
+        /// Validate the change without applying it
         #[arg(long, alias = "dry")]
         dry_run: bool,
     },
@@ -70,7 +70,7 @@ enum QuotaCommand {
     Delete {
         #[command(flatten)]
         whose: Whose,
-        /// Which [default: all that this entity has]
+        /// Quotas to remove [default: all quotas of the entity]
         keys: Vec<String>,
     },
 }
@@ -78,19 +78,19 @@ enum QuotaCommand {
 /// The flags that name an entity.
 #[derive(Args, Clone, Debug)]
 struct Whose {
-    /// Of this user
+    /// Quota entity: a user
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Of this client id; with --user, of both together
+    /// Quota entity: a client ID; may be combined with --user
     #[arg(long, alias = "client", value_name = "ID")]
     client_id: Option<String>,
-    /// Of this address
+    /// Quota entity: an IP address
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<String>,
-    /// One of these three, as rpk has it
+    /// Quota entity in rpk syntax; TYPE is user, client-id or ip
     #[arg(long, value_name = "TYPE=NAME")]
     name: Vec<String>,
-    /// Of each of this type that has no quota of its own
+    /// Quota entity: the default for entities of this type that have no quota of their own
     #[arg(long, value_name = "TYPE", value_parser = TYPES)]
     default: Vec<String>,
 }
@@ -102,14 +102,15 @@ impl Whose {
         let mut parts: Vec<_> = named.filter(|(_, name)| name.is_some()).collect();
         parts.extend(self.default.iter().map(|kind| (kind.as_str(), None)));
         for pair in &self.name {
-            let (kind, name) =
-                pair.split_once('=').ok_or_else(|| Usage::new("--name takes TYPE=NAME, as in user=alice"))?;
+            let (kind, name) = pair
+                .split_once('=')
+                .ok_or_else(|| Usage::new("--name must be TYPE=NAME, as in user=alice"))?;
             parts.push((kind, Some(name)));
         }
         let mut entity = Entity::new();
         for (kind, name) in parts {
             if entity.insert(kind.to_owned(), name.map(str::to_owned)).is_some() {
-                return Err(Usage::new(format!("{kind} is named twice; a quota is for one")));
+                return Err(Usage::new(format!("entity type {kind} is specified twice")));
             }
         }
         Ok(entity)
@@ -117,16 +118,16 @@ impl Whose {
 
     fn entity(&self) -> Result<Entity, Usage> {
         let named = Some(self.parts()?).filter(|entity| !entity.is_empty());
-        named.ok_or_else(|| Usage::new("say whose quota it is: --user, --client-id, --ip or --default"))
+        named.ok_or_else(|| Usage::new("specify a quota entity with --user, --client-id, --ip or --default"))
     }
 }
 
 fn limit(text: &str) -> Result<(String, f64), String> {
-    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE, as in producer_byte_rate=10MB")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, as in producer_byte_rate=10MB")?;
     let amount = match value.parse::<f64>() {
         Ok(amount) if amount.is_finite() => amount,
         _ if key.ends_with("byte_rate") => value.parse::<Bytes>()?.0 as f64,
-        _ => return Err(format!("{value:?} is no number")),
+        _ => return Err(format!("{value:?} is not a number")),
     };
     Ok((key.to_owned(), amount))
 }

@@ -28,7 +28,7 @@ pub(super) fn moves(cluster: &mut Cluster) -> Result<HashMap<Place, Moves>, Clie
     let answer: list::Response<'_> = cluster.first().call(&list::Request::default())?;
     if answer.error_code.is_err() {
         let detail = answer.error_message.map(std::borrow::Cow::into_owned);
-        return Err(refused("learn which replicas are on their way", answer.error_code, detail));
+        return Err(refused("list partition reassignments", answer.error_code, detail));
     }
     let mut found = HashMap::new();
     for topic in answer.topics {
@@ -55,7 +55,7 @@ pub(super) fn reassign(cluster: &mut Cluster, wanted: &Wanted) -> Result<(), Cli
         alter::Request { timeout_ms: TIMEOUT_MS, topics: topics.collect(), ..alter::Request::default() };
     let answer: alter::Response<'_> = cluster.first().call(&request)?;
     if answer.error_code.is_err() {
-        return Err(refused("give topics other replicas", answer.error_code, None));
+        return Err(refused("reassign partitions", answer.error_code, None));
     }
     let is_done = |code| {
         matches!(
@@ -66,7 +66,7 @@ pub(super) fn reassign(cluster: &mut Cluster, wanted: &Wanted) -> Result<(), Cli
     for topic in answer.responses {
         if let Some(p) = topic.partitions.into_iter().find(|p| !is_done(p.error_code)) {
             let detail = p.error_message.map(std::borrow::Cow::into_owned);
-            let what = format!("give {}/{} other replicas", topic.name, p.partition_index);
+            let what = format!("reassign partition {}/{}", topic.name, p.partition_index);
             return Err(refused(what, p.error_code, detail));
         }
     }

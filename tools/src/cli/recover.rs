@@ -9,7 +9,7 @@ use server::PendingRecovery;
 use super::output::{Look, confirm, print_json};
 
 const PROCEDURE: &str = "\
-Use this only when a majority of the voters is lost for good.
+Use this only when a majority of the voters is permanently lost.
   1. Keep the lost brokers off, and stop the surviving ones.
   2. Run this with --dry-run on each survivor. Choose the one with the highest
      term, and among those the highest index.
@@ -23,10 +23,10 @@ pub(super) struct RecoverArgs {
     /// The data directory of a stopped surviving broker
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// The brokers whose data is lost; by default all other voters
+    /// IDs of the brokers whose data is lost [default: all other voters]
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     lost: Vec<i32>,
-    /// Only show what may be lost
+    /// Show the possible data loss without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
@@ -73,7 +73,7 @@ fn describe(plan: &QuorumRecovery) -> String {
     let lost: Vec<String> = plan.lost.iter().map(|node| node.0.to_string()).collect();
     let listed = |names: &[String]| [&[names.len().to_string()], names].concat().join("\n  ");
     format!(
-        "Broker {} becomes the only voter; other brokers get votes as they join.\n\
+        "Broker {} becomes the only voter; other brokers become voters as they join.\n\
          Brokers treated as lost (--lost): {}\n\
          Its metadata ends at term {}, index {}. Later changes are lost: topics created\n\
          since then are deleted, and users, ACLs and settings revert.\n\

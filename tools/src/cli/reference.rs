@@ -13,7 +13,7 @@ use super::Cli;
 /// `ringlog completions`
 #[derive(Args, Clone, Debug)]
 pub struct CompletionsArgs {
-    /// For which shell; for example: ringlog completions bash > /etc/bash_completion.d/ringlog
+    /// Target shell; for example: ringlog completions bash > /etc/bash_completion.d/ringlog
     shell: Shell,
 }
 
@@ -27,7 +27,7 @@ pub fn completions(args: &CompletionsArgs) -> anyhow::Result<()> {
 /// `ringlog man`
 #[derive(Args, Clone, Debug)]
 pub struct ManArgs {
-    /// Write ringlog.1 and a page for each command into this directory, instead of printing the first
+    /// Write ringlog.1 and one page per command to this directory instead of printing ringlog.1
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }

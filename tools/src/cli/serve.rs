@@ -12,28 +12,30 @@ use super::settings;
 
 /// `ringlog serve`
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "Precedence: flags, then --set, then RINGLOG_* variables, then the file. \
-                        RINGLOG_NUM_PARTITIONS is num.partitions. SIGTERM drains and ends with 0.")]
+#[command(after_help = "\
+Settings apply in this order, highest precedence first: flags, --set, RINGLOG_*
+environment variables, the --config file. For example, RINGLOG_NUM_PARTITIONS
+sets num.partitions. SIGTERM shuts the broker down gracefully with exit code 0.")]
 pub struct ServeArgs {
-    /// Where the data lives; stands for log.dirs
+    /// Data directory (sets log.dirs)
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where to listen; without a port 9092, port 0 takes a free one; stands for listeners
+    /// Address for client connections; the port defaults to 9092, and 0 picks a free port (sets listeners)
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// CPUs to run on, one executor each: auto (all but one), all, or a list such as 0,2-3
+    /// CPUs to run on, with one executor thread each: auto (all but one), all, or a list such as 0,2-3
     #[arg(long, value_name = "LIST")]
     cores: Option<String>,
-    /// Settings: TOML with Kafka's names under [kafka], or a server.properties of Kafka
+    /// Configuration file: TOML with Kafka's settings in the `[kafka]` table, or a Kafka server.properties file
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A setting under Kafka's name or ours, such as num.partitions=4; may be repeated
+    /// Override a Kafka or Ringlog setting, such as num.partitions=4; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
-    /// Print every setting, the value that it has by all of this, and what it does; start nothing
+    /// Print every setting with its effective value and description, then exit
     #[arg(long)]
     list_settings: bool,
-    /// Stop when standard input ends: for programs that start a broker which may not outlive them
+    /// Shut down when standard input closes, so that the broker does not outlive its parent process
     #[arg(long)]
     stop_at_eof: bool,
 }
@@ -41,13 +43,14 @@ pub struct ServeArgs {
 /// `ringlog cluster join`
 #[derive(Args, Clone, Debug)]
 pub(super) struct JoinArgs {
-    /// The interbroker.listen of any brokers of the cluster, comma-separated; stands for controller.quorum.bootstrap.servers
+    /// Inter-broker addresses (interbroker.listen) of existing brokers, comma-separated (sets
+    /// controller.quorum.bootstrap.servers)
     #[arg(value_name = "HOST:PORT")]
     known: String,
-    /// An id that no other broker has; stands for node.id
+    /// Broker ID, unique in the cluster (sets node.id)
     #[arg(long, value_name = "ID")]
     id: Option<i32>,
-    /// Where this broker takes connections of the others; stands for interbroker.listen
+    /// Address for connections from other brokers (sets interbroker.listen)
     #[arg(long, value_name = "[HOST:]PORT")]
     interbroker: Option<String>,
     #[command(flatten)]

@@ -25,7 +25,7 @@ pub(super) fn list(config: &Config) -> String {
         };
         wrap(&mut out, &format!("{}{range}", def.doc));
     }
-    out.push_str("\n# Kafka's settings that change nothing here, and older names\n\n");
+    out.push_str("\n# Kafka settings that have no effect in Ringlog, and aliases\n\n");
     for def in idle {
         line(&mut out, config, def);
     }
@@ -45,7 +45,7 @@ fn line(out: &mut String, config: &Config, def: &Def) {
         Origin::Env => "  (environment)",
         Origin::Set => "  (--set)",
         Origin::Flag => "  (flag)",
-        Origin::DynamicDefault | Origin::DynamicBroker => "  (altered while it ran)",
+        Origin::DynamicDefault | Origin::DynamicBroker => "  (dynamic)",
     };
     writeln!(out, "{}={value}{from}", def.name).expect("a String takes any text");
 }

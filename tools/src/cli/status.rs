@@ -157,7 +157,7 @@ impl Status {
             _ => "",
         };
         let there = self.members.iter().map(|(node, b)| (*node, Some(b), role(*node).to_owned()));
-        let away = |(node, b): (&i32, _)| (*node, b, paint(Verdict::Bad, "out of reach"));
+        let away = |(node, b): (&i32, _)| (*node, b, paint(Verdict::Bad, "unreachable"));
         let all = there.chain(self.out_of_reach.iter().map(|(node, b)| (node, b.as_ref())).map(away));
         let mut rows: Vec<(i32, Vec<String>)> = all
             .map(|(node, broker, role)| {
@@ -169,7 +169,7 @@ impl Status {
             .collect();
         rows.sort_by_key(|(node, _)| *node);
         let rows: Vec<_> = rows.into_iter().map(|(_, cells)| cells).collect();
-        table_within(room, &["BROKER", "ADDRESS", "RACK", "LEADS", "REPLICAS", "ROLE"], &rows)
+        table_within(room, &["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLE"], &rows)
     }
 
     /// Everything for people, in so many columns.
@@ -179,16 +179,16 @@ impl Status {
             let _ = writeln!(out, "{}", folded(&line, " ", room));
         };
         for (node, cores) in self.leads_by_core.iter().filter(|(_, cores)| cores.len() > 1) {
-            say(format!("the cores of {node} lead {}", list(cores).replace(',', " + ")));
+            say(format!("leaders per core on broker {node}: {}", list(cores).replace(',', " + ")));
         }
         match &self.quorum {
             Some(Quorum { leader: Some(leader), voters, .. }) => {
-                say(format!("metadata: {leader} leads the quorum of {}", list(voters)));
+                say(format!("metadata: active controller {leader}, voters {}", list(voters)));
             }
             Some(_) => {
-                let headless = paint(Verdict::Bad, "no broker that answers leads the quorum");
-                say(format!("metadata: {headless}, and what it says may be out of date"));
-                say("if most voters are lost for good, see `ringlog cluster recover --help`".to_owned());
+                let headless = paint(Verdict::Bad, "no active controller is reachable");
+                say(format!("metadata: {headless}; this status may be stale"));
+                say("if most voters are permanently lost, see `ringlog cluster recover --help`".to_owned());
             }
             None => {}
         }
@@ -201,8 +201,8 @@ impl Status {
             (self.leaderless().len(), self.under_replicated().len(), self.unwell());
         if unwell.is_empty() {
             if self.is_well() {
-                let well = paint(Verdict::Good, "well");
-                say(format!("{well}: every partition has its leader and all of its replicas"));
+                let well = paint(Verdict::Good, "healthy");
+                say(format!("{well}: every partition has a leader and a full ISR"));
             }
             return out;
         }
@@ -210,7 +210,7 @@ impl Status {
             say(format!("{} without a leader", paint(Verdict::Bad, leaderless)));
         }
         if behind > 0 {
-            say(format!("{} with fewer in-sync replicas than replicas", paint(Verdict::Doubtful, behind)));
+            say(format!("{} under-replicated", paint(Verdict::Doubtful, behind)));
         }
         let row = |(t, p): &Unwell<'_>| {
             let leader = if p.leader < 0 { "none".to_owned() } else { p.leader.to_string() };
@@ -218,13 +218,9 @@ impl Status {
             vec![t.name.clone(), p.index.to_string(), leader, list(&p.replicas), list(&p.isr), behind]
         };
         let rows: Vec<_> = unwell.iter().take(ROWS_MAX).map(row).collect();
-        out.push_str(&table_within(
-            room,
-            &["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "BEHIND"],
-            &rows,
-        ));
+        out.push_str(&table_within(room, &["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "LAG"], &rows));
         if unwell.len() > ROWS_MAX {
-            let _ = writeln!(out, "and {} more (--format json has all)", unwell.len() - ROWS_MAX);
+            let _ = writeln!(out, "and {} more (--format json lists all)", unwell.len() - ROWS_MAX);
         }
         out
     }
@@ -279,9 +275,13 @@ mod tests {
     fn a_whole_cluster_is_well() {
         let status = status(true, &[(1, &[1, 2, 3]), (2, &[3, 2, 1])]);
         let text = status.text(Some(80));
-        assert!(status.is_well() && text.contains("\nwell: every partition"), "{text}");
-        assert!(text.contains("metadata: 2 leads the quorum of 1,2,3\n"), "{text}");
-        assert!(text.contains("\nthe cores of 1 lead 1 + 0\n") && !text.contains("cores of 2"), "{text}");
+        assert!(status.is_well() && text.contains("\nhealthy: every partition"), "{text}");
+        assert!(text.contains("metadata: active controller 2, voters 1,2,3\n"), "{text}");
+        assert!(
+            text.contains("\nleaders per core on broker 1: 1 + 0\n")
+                && !text.contains("per core on broker 2"),
+            "{text}"
+        );
         let controller = text.lines().find(|line| line.ends_with("controller"));
         assert!(controller.is_some_and(|line| line.starts_with('2')), "who leads the metadata: {text}");
     }
@@ -294,13 +294,10 @@ mod tests {
         let text = status.text(Some(80));
         assert!(!status.is_well() && text.lines().all(|line| columns(line) <= 80), "{text}");
         assert!(
-            text.contains("\n3       broker.example:9093  -     0      3         out of reach\n"),
+            text.contains("\n3       broker.example:9093  -     0        3         unreachable\n"),
             "{text}"
         );
-        assert!(
-            text.contains("\n1 without a leader\n2 with fewer in-sync replicas than replicas\n"),
-            "{text}"
-        );
+        assert!(text.contains("\n1 without a leader\n2 under-replicated\n"), "{text}");
         let rows = "orders  1          none    1,2,3     3    1: ?, 2: ?\n\
                     orders  0          1       1,2,3     1,2  3: 3 MiB 12 s\n";
         assert!(text.ends_with(rows), "{text}");
@@ -310,7 +307,7 @@ mod tests {
     fn of_many_partitions_the_first_are_shown_and_the_rest_is_counted() {
         let text = status(false, &[(1, &[1, 2][..]); 50]).text(None);
         assert_eq!(text.matches("\norders ").count(), ROWS_MAX, "{text}");
-        assert!(text.ends_with("\nand 30 more (--format json has all)\n"), "{text}");
+        assert!(text.ends_with("\nand 30 more (--format json lists all)\n"), "{text}");
     }
 
     #[test]
@@ -318,7 +315,7 @@ mod tests {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
         status.quorum = Some(Quorum::default());
         let text = status.text(None);
-        assert!(text.contains("no broker that answers leads the quorum") && !text.contains("well"), "{text}");
+        assert!(text.contains("no active controller is reachable") && !text.contains("healthy"), "{text}");
         status.quorum = None;
         assert!(status.is_well() && status.controller() == Some(1));
     }

@@ -38,46 +38,48 @@ pub struct TxnArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum TxnCommand {
-    /// List transactional ids, their producers, and where each transaction stands
+    /// List transactional IDs with their state, producer ID and coordinator
     #[command(visible_alias = "ls")]
     List {
-        /// Only these: ID, ID* or ^REGEX
+        /// Transactional IDs to list: ID, ID* or ^REGEX [default: all]
         #[arg(value_name = "IDS")]
         ids: Vec<Pattern>,
-        /// Only those in this state, such as Ongoing or CompleteCommit; may be repeated
+        /// List only transactions in this state, such as Ongoing or CompleteCommit; may be repeated
         #[arg(long, value_name = "STATE", value_delimiter = ',')]
         state: Vec<String>,
     },
-    /// Show since when a transaction is open, for how long it may be, and which partitions it wrote to
+    /// Show a transaction's state, start time, timeout and partitions
     Describe {
-        /// Transactional ids
+        /// Transactional IDs
         #[arg(required = true, value_name = "IDS")]
         ids: Vec<String>,
     },
-    /// Find transactions that are open in a partition although no coordinator will end them: readers of committed records wait there
+    /// Find hanging transactions, which are open in a partition but unknown to the coordinator and block read_committed
+    /// consumers
     Hanging {
-        /// In these topics alone, all of them if none is named: TOPIC, TOPIC* or ^REGEX
+        /// Topics to search: TOPIC, TOPIC* or ^REGEX [default: all]
         #[arg(value_name = "TOPICS")]
         topics: Vec<Pattern>,
-        /// Only those whose last record is older than this, in seconds
+        /// Report only transactions whose last record is at least this old
         #[arg(long, value_name = "SECONDS", default_value_t = TIMEOUT_SECONDS_MAX)]
         older_than: u32,
     },
-    /// Abort what is open: of a transactional id, whose producer is fenced; or in one partition where it hangs
+    /// Abort an open transaction and fence its producer, or abort a hanging transaction in one partition
     Abort {
-        /// The transactional id
+        /// Transactional ID
         #[arg(value_name = "ID", required_unless_present = "producer_id", conflicts_with = "producer_id")]
         id: Option<String>,
-        /// Of this producer, in --topic and --partition alone, as a last resort: no coordinator is asked
+        /// Producer ID of a hanging transaction to abort in --topic and --partition. This bypasses the coordinator, so
+        /// use it only as a last resort
         #[arg(long, requires = "topic", requires = "partition")]
         producer_id: Option<i64>,
-        /// The topic that it hangs in
+        /// Topic of the hanging transaction
         #[arg(long, short, requires = "producer_id")]
         topic: Option<String>,
-        /// The partition that it hangs in
+        /// Partition of the hanging transaction
         #[arg(long, short, requires = "producer_id")]
         partition: Option<i32>,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
@@ -112,7 +114,7 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
             if is_json {
                 print_json([("transactions", found.iter().map(as_json).collect::<Vec<_>>().into())]);
             } else {
-                let heads = ["ID", "STATE", "PRODUCER", "EPOCH", "OPEN SINCE", "TIME-OUT MS", "PARTITIONS"];
+                let heads = ["ID", "STATE", "PRODUCER", "EPOCH", "OPEN SINCE", "TIMEOUT MS", "PARTITIONS"];
                 print!("{}", table(&heads, &found.iter().map(as_row).collect::<Vec<_>>()));
             }
         }
@@ -121,19 +123,19 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
             if is_json {
                 print_json([("hanging", found.iter().map(Hanging::as_json).collect::<Vec<_>>().into())]);
             } else {
-                let heads = ["TOPIC", "PARTITION", "PRODUCER", "EPOCH", "SINCE OFFSET", "LAST RECORD MS"];
+                let heads = ["TOPIC", "PARTITION", "PRODUCER", "EPOCH", "START OFFSET", "LAST RECORD MS"];
                 print!("{}", table(&heads, &found.iter().map(Hanging::as_row).collect::<Vec<_>>()));
             }
         }
         TxnCommand::Abort { id, producer_id, topic, partition, yes } => {
             let what = match (id, producer_id, topic, partition) {
-                (Some(id), ..) => format!("abort what {id} has open, and fence its producer"),
+                (Some(id), ..) => format!("abort the open transaction of {id} and fence its producer"),
                 (None, Some(producer), Some(topic), Some(partition)) => {
-                    format!("abort what producer {producer} has open in {topic}/{partition}")
+                    format!("abort the open transaction of producer {producer} in {topic}/{partition}")
                 }
                 _ => {
                     return Err(Usage::new(
-                        "it takes an ID, or all of --producer-id, --topic and --partition",
+                        "specify a transactional ID, or all of --producer-id, --topic and --partition",
                     )
                     .into());
                 }
@@ -181,7 +183,7 @@ fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<Str
             return Err(refused(format!("list the transactions of broker {node}"), code, None).into());
         }
         if let Some(unknown) = unknown.first() {
-            return Err(Usage::new(format!("{unknown:?} is no state of a transaction")).into());
+            return Err(Usage::new(format!("unknown transaction state {unknown:?}")).into());
         }
         found.extend(listed);
     }
@@ -372,7 +374,9 @@ fn end_hanging(cluster: &mut Cluster, producer: i64, topic: &str, partition: i32
     let partitions = answer.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions);
     let code = partitions.map(|p| p.error_code).find(|code| code.is_err());
     match code {
-        Some(code) => Err(refused(format!("end the transaction in {topic}/{partition}"), code, None).into()),
+        Some(code) => {
+            Err(refused(format!("abort the transaction in {topic}/{partition}"), code, None).into())
+        }
         None => Ok(()),
     }
 }

@@ -36,12 +36,12 @@ pub struct UserArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum UserCommand {
-    /// Create a user, or give one a second mechanism
+    /// Create a user, or add a second SCRAM mechanism to an existing user
     #[command(visible_alias = "add")]
     Create {
         #[command(flatten)]
         new: NewPassword,
-        /// Succeed, and change nothing, if the user has this mechanism already
+        /// Succeed without changes if the user already has a credential for this mechanism
         #[arg(long)]
         if_not_exists: bool,
     },
@@ -51,20 +51,20 @@ enum UserCommand {
     /// List users and their mechanisms
     #[command(visible_aliases = ["ls", "describe"])]
     List {
-        /// Only these: NAME, NAME* or ^REGEX
+        /// Users to list: NAME, NAME* or ^REGEX [default: all]
         users: Vec<Pattern>,
     },
-    /// Delete a user's password; ACLs and quotas stay
+    /// Delete a user's SCRAM credentials; the user's ACLs and quotas are kept
     Delete {
-        /// The user
+        /// User name
         name: String,
-        /// Only that of this mechanism
+        /// Delete only the credential for this mechanism
         #[arg(long, value_parser = hash)]
         mechanism: Option<Hash>,
         /// Succeed if there is no such user
         #[arg(long)]
         if_exists: bool,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
@@ -72,15 +72,16 @@ enum UserCommand {
 
 #[derive(Args, Clone, Debug)]
 struct NewPassword {
-    /// The user
+    /// User name
     name: String,
-    /// The password, ${env:NAME} or ${file:PATH} [default: asked for on a terminal, else a line of standard input]
+    /// Password, or a reference to it: ${env:NAME} or ${file:PATH} [default: prompt on a terminal, otherwise read one
+    /// line from standard input]
     #[arg(long, short, alias = "new-password", allow_hyphen_values = true)]
     password: Option<String>,
-    /// SCRAM-SHA-256 or SCRAM-SHA-512 [default: the first; to update, each that the user has]
+    /// SCRAM-SHA-256 or SCRAM-SHA-512 [default: SCRAM-SHA-256 for create; all of the user's mechanisms for update]
     #[arg(long, value_parser = hash)]
     mechanism: Option<Hash>,
-    /// How often the password is hashed [default: 4096; to update, as before]
+    /// SCRAM iteration count [default: 4096 for create; unchanged for update]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(i64::from(ITERATIONS_MIN)..=i64::from(ITERATIONS_MAX)))]
     iterations: Option<u32>,
 }
@@ -91,7 +92,7 @@ type Credentials = BTreeMap<Hash, u32>;
 fn hash(text: &str) -> Result<Hash, &'static str> {
     match Mechanism::named(&text.to_ascii_uppercase()) {
         Some(Mechanism::Scram(hash)) => Ok(hash),
-        _ => Err("write SCRAM-SHA-256 or SCRAM-SHA-512"),
+        _ => Err("expected SCRAM-SHA-256 or SCRAM-SHA-512"),
     }
 }
 
@@ -126,7 +127,7 @@ pub fn run(args: &UserArgs) -> anyhow::Result<()> {
             } else {
                 ensure!(
                     *if_not_exists,
-                    "user {} exists; `ringlog user update` changes the password",
+                    "user {} already exists; use `ringlog user update` to change the password",
                     new.name
                 );
             }
@@ -191,15 +192,18 @@ impl NewPassword {
         let password = match &self.password {
             Some(given) => secrets::resolve(given).map_err(Usage::because)?,
             None if std::io::stdin().is_terminal() => {
-                let typed = ask(&format!("password of {}: ", self.name))?;
-                ensure!(typed == ask("again: ")?, "the two differ; nothing was changed");
+                let typed = ask(&format!("password for {}: ", self.name))?;
+                ensure!(
+                    typed == ask("repeat password: ")?,
+                    "the passwords do not match; nothing was changed"
+                );
                 typed
             }
             None => std::io::stdin().lines().next().transpose()?.unwrap_or_default(),
         };
         ensure!(
             !password.is_empty(),
-            Usage::new("the password is empty; give it on standard input or by --password")
+            Usage::new("the password is empty; pass it on standard input or with --password")
         );
         Ok(password)
     }

@@ -72,7 +72,7 @@ impl<R: Read> Batches<R> {
             return self.only_zeroes(left - bytes.len() as u64);
         }
         let Some(header) = BatchHeader::peek(&bytes) else {
-            return Ok(Next::Broken("fewer bytes than a batch header"));
+            return Ok(Next::Broken("incomplete batch header"));
         };
         if let Some(what) = flaw(header, left, self.least) {
             return Ok(Next::Broken(what));
@@ -102,7 +102,7 @@ impl<R: Read> Batches<R> {
                 break;
             }
             if block[..got].iter().any(|&b| b != 0) {
-                return Ok(Next::Broken("zeroes where a batch should begin, and more behind them"));
+                return Ok(Next::Broken("zeroes instead of a batch header, followed by more data"));
             }
             left -= got as u64;
         }

@@ -52,13 +52,16 @@ impl Checkpoints {
             let file = path.display().to_string();
             let lost = (self.newest.is_none() && self.broken.len() == 2) || *flaw == CheckpointFlaw::Newer;
             if lost {
-                let what = format!("{flaw}: no checkpoint of this core verifies");
+                let what = format!("{flaw}: no checkpoint of this core is valid");
                 let what = if *flaw == CheckpointFlaw::Newer { flaw.to_string() } else { what };
                 report.damage(out, &file, Some(flaw.position()), &what)?;
                 continue;
             }
-            let counts =
-                if self.newest.is_some() { "the other one counts" } else { "the journal holds all of it" };
+            let counts = if self.newest.is_some() {
+                "recovery uses the other checkpoint"
+            } else {
+                "recovery replays the whole journal"
+            };
             let fields = [
                 ("file", file.into()),
                 ("position", flaw.position().into()),

@@ -20,10 +20,10 @@ use super::verify::data_dir::{core_dirs, image};
 /// `ringlog log damage`
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct DamageArgs {
-    /// A data directory (of a broker that is stopped)
+    /// Data directory of a stopped broker
     #[arg(required_unless_present = "admin")]
     path: Option<PathBuf>,
-    /// Ask a running broker instead: the address of its admin endpoint (`admin.listen`); https://HOST:PORT where it speaks TLS
+    /// Query a running broker at this admin endpoint (`admin.listen`) instead; use https://HOST:PORT for TLS
     #[arg(long, value_name = "HOST:PORT", value_parser = admin_address, conflicts_with = "path")]
     admin: Option<String>,
     #[command(flatten)]
@@ -35,16 +35,16 @@ pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut Lines<W>) -> anyhow:
     let damages = match (&args.admin, &args.path) {
         (Some(admin), _) => ask(admin, &args.security, out)?,
         (None, Some(path)) => read(path, out)?,
-        (None, None) => anyhow::bail!("name a data directory, or a running broker with --admin"),
+        (None, None) => anyhow::bail!("specify a data directory, or a running broker with --admin"),
     };
-    let lead = if damages == 0 { "No damage is listed" } else { "DAMAGED" };
+    let lead = if damages == 0 { "No corruption recorded" } else { "DAMAGED" };
     out.line("report", lead, &[("damages", damages.into())])?;
     Ok(damages)
 }
 
 fn read<W: Write>(root: &Path, out: &mut Lines<W>) -> anyhow::Result<u64> {
     let cores = core_dirs(root)
-        .with_context(|| format!("{} is no data directory of a broker that ran", root.display()))?;
+        .with_context(|| format!("{} is not an initialized data directory", root.display()))?;
     let mut unread = Report::default();
     let image = image(root, &mut unread, out)?;
     let mut damages = 0;
@@ -80,7 +80,7 @@ fn read<W: Write>(root: &Path, out: &mut Lines<W>) -> anyhow::Result<u64> {
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with("damaged-") {
-                out.line("kept", "Kept aside", &[("file", entry.path().display().to_string().into())])?;
+                out.line("kept", "Quarantined", &[("file", entry.path().display().to_string().into())])?;
             }
         }
     }
@@ -93,7 +93,7 @@ fn ask<W: Write>(admin: &str, security: &SecurityArgs, out: &mut Lines<W>) -> an
     let mut damages = 0;
     for line in body.lines() {
         let Value::Object(object) = serde_json::from_str(line)? else {
-            anyhow::bail!("{admin} answered {line:?}, which is no list of damage");
+            anyhow::bail!("{admin} returned an invalid /damage response: {line:?}");
         };
         // In the order in which files are listed too; topicId is for the few whose topic is gone.
         let names = [

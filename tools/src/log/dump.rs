@@ -56,7 +56,7 @@ pub(super) fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// A small file, whole.
 pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = fs::metadata(path)?.len();
-    anyhow::ensure!(bytes <= SMALL_FILE_BYTES_MAX, "{} has {bytes} bytes", path.display());
+    anyhow::ensure!(bytes <= SMALL_FILE_BYTES_MAX, "{} is too large to read ({bytes} bytes)", path.display());
     Ok(fs::read(path)?)
 }
 
@@ -106,7 +106,7 @@ fn dump_file<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> anyh
         None if file_number(&name).is_some() => dump_journal(path, args, out),
         None if name.starts_with("checkpoint-") => dump_checkpoint(path, args, out),
         None => {
-            out.line("skipped", "Not a file of a log", &[("file", name.into())])?;
+            out.line("skipped", "Skipping unrecognized", &[("file", name.into())])?;
             Ok(0)
         }
     }
@@ -136,7 +136,7 @@ fn dump_segment<W: Write>(
                 let unused = bytes - batches.position();
                 out.line(
                     "unused",
-                    "Allocated and not used",
+                    "Unused preallocated space",
                     &[("position", batches.position().into()), ("bytes", unused.into())],
                 )?;
                 return Ok(damages);
@@ -237,11 +237,11 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> a
     let journal = match Journal::read(path)? {
         Found::Journal(journal) => journal,
         Found::Unused => {
-            out.line("journal", "Never used", &[])?;
+            out.line("journal", "Unused journal file", &[])?;
             return Ok(0);
         }
-        Found::Broken => return broken(path, &"neither the header nor the first frame verifies", out),
-        Found::Newer => return broken(path, &"a journal of a later format", out),
+        Found::Broken => return broken(path, &"the journal header and first frame are both corrupt", out),
+        Found::Newer => return broken(path, &"the journal has an unsupported newer format", out),
     };
     out.line(
         "journal",
@@ -298,7 +298,7 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> a
     }
     if journal.claims_frame(position) {
         // Torn or damaged: only its core's other files can tell, so `verify` does.
-        out.line("broken", "A frame that does not verify", &[("position", position.into())])?;
+        out.line("broken", "Torn or corrupt frame", &[("position", position.into())])?;
     }
     Ok(0)
 }

@@ -29,7 +29,7 @@ impl Seen {
         for (i, entry) in entries::<OffsetEntry>(bytes).enumerate() {
             let at = (i * OffsetEntry::BYTES) as u64;
             if previous.is_some_and(|p| entry.relative <= p.relative || entry.position <= p.position) {
-                return Some((at, "entries do not rise".to_owned()));
+                return Some((at, "index entries are not in ascending order".to_owned()));
             }
             previous = Some(entry);
             let offset = entry.offset(base);
@@ -37,12 +37,16 @@ impl Seen {
                 Some(&last) if last == offset => {}
                 Some(last) => {
                     let position = entry.position;
-                    let what =
-                        format!("offset {offset} at position {position}, where a batch ends at {last}");
+                    let what = format!(
+                        "offset {offset} at position {position}: the batch there has last offset {last}"
+                    );
                     return Some((at, what));
                 }
                 None => {
-                    return Some((at, format!("offset {offset} at position {}: no batch", entry.position)));
+                    return Some((
+                        at,
+                        format!("offset {offset} at position {}: no batch starts there", entry.position),
+                    ));
                 }
             }
         }
@@ -58,17 +62,25 @@ impl Seen {
         for (i, entry) in entries::<TimeEntry>(bytes).enumerate() {
             let at = (i * TimeEntry::BYTES) as u64;
             if previous.is_some_and(|p| entry.timestamp <= p.timestamp || entry.relative < p.relative) {
-                return Some((at, "entries do not rise".to_owned()));
+                return Some((at, "index entries are not in ascending order".to_owned()));
             }
             previous = Some(entry);
             let offset = entry.offset(base);
             match self.by_last_offset.get(&offset) {
                 Some(&max) if max == entry.timestamp => {}
                 Some(max) => {
-                    let what = format!("time {} at offset {offset}, whose batch has {max}", entry.timestamp);
+                    let what = format!(
+                        "timestamp {} at offset {offset}: the batch has max timestamp {max}",
+                        entry.timestamp
+                    );
                     return Some((at, what));
                 }
-                None => return Some((at, format!("time {} at offset {offset}: no batch", entry.timestamp))),
+                None => {
+                    return Some((
+                        at,
+                        format!("timestamp {} at offset {offset}: no batch ends there", entry.timestamp),
+                    ));
+                }
             }
         }
         None

@@ -34,7 +34,11 @@ impl Journal {
     /// Reads a journal file as a start does: where its header does not verify, its first frame stands in.
     pub(super) fn read(path: &Path) -> anyhow::Result<Found> {
         let length = fs::metadata(path)?.len();
-        anyhow::ensure!(length <= JOURNAL_BYTES_MAX, "{} has {length} bytes", path.display());
+        anyhow::ensure!(
+            length <= JOURNAL_BYTES_MAX,
+            "{} is too large for a journal file ({length} bytes)",
+            path.display()
+        );
         let bytes = fs::read(path).with_context(|| path.display().to_string())?;
         let block = &bytes[..bytes.len().min(FILE_HEADER_BYTES as usize)];
         if let Some(header) = FileHeader::read(block) {

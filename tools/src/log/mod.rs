@@ -1,12 +1,16 @@
-//! `ringlog log`: reading a data directory offline, without a broker.
+//! `ringlog log`: offline tools for data directories.
 //!
-//! Everything is opened read-only, through plain files; decisions about formats are the engine's.
-//! `dump` shows what a file says, as `kafka-dump-log` does or as one JSON object a line. `verify`
-//! checks every byte that a checkpoint or the journal vouches for, and Kafka's own directories too.
-//! `damage` lists what a broker found damaged and fenced, from its directory or from the running broker.
-//! `seal` is the one that writes: it drains the journals of a broker that crashed.
+//! Only `seal` modifies the directory. The other commands open files read-only and decode them with the engine's own
+//! parsers. They exit with 5 if they find corruption.
 //!
-//! Exit codes: 0 sound, 5 damage found.
+//! | File | Purpose |
+//! |---|---|
+//! | `dump` | Prints file contents in the style of `kafka-dump-log` |
+//! | `verify` | Checks a data directory, or a Ringlog or Kafka partition directory |
+//! | `damage` | Lists the corruption that a stopped or running broker has recorded |
+//! | `seal` | Replays the journals of a crashed broker into its segments |
+//! | `batches`, `checkpoints`, `indexes`, `journals` | Readers for each file type |
+//! | `lines` | Writes output as text or as one JSON object per line |
 
 mod batches;
 mod checkpoints;
@@ -34,33 +38,33 @@ pub const EXIT_DAMAGE: u8 = 5;
 pub struct LogArgs {
     #[command(subcommand)]
     command: LogCommand,
-    /// With `json`, one object a line.
+    /// With `--format json`, each line is one JSON object.
     #[command(flatten)]
     output: Output,
 }
 
 #[derive(clap::Subcommand, Clone, Debug)]
 enum LogCommand {
-    /// Show what files of a data directory say: segments, indexes, snapshots, epochs, journals, checkpoints
+    /// Print the contents of segments, indexes, producer snapshots, leader epoch files, journals and checkpoints
     Dump(DumpArgs),
-    /// Check every checksum and index entry of a data directory, or of one partition's directory
+    /// Verify every checksum and index entry in a data or partition directory; exit with 5 if any is corrupt
     Verify(VerifyArgs),
-    /// List the damage that a broker has found: ranges that are kept, fenced and read around
+    /// List the corrupt ranges and quarantined partitions that a broker has recorded; exit with 5 if there are any
     Damage(damage::DamageArgs),
-    /// Drain the journals of a crashed broker into their segments, as a clean stop would have
+    /// Replay a crashed broker's journals into its segments, leaving the directory as after a clean shutdown
     Seal(seal::SealArgs),
 }
 
 /// `ringlog log dump`
 #[derive(clap::Args, Clone, Debug)]
 pub struct DumpArgs {
-    /// Files, or directories whose files are shown
+    /// Files or directories to dump
     #[arg(required = true)]
     paths: Vec<PathBuf>,
-    /// Show each record of a batch, not only the batch
+    /// Also print the metadata of each record
     #[arg(long, visible_alias = "deep-iteration")]
     records: bool,
-    /// Show keys and values too (implies --records)
+    /// Also print keys and values (implies --records)
     #[arg(long, visible_alias = "print-data-log")]
     data: bool,
 }
@@ -68,7 +72,7 @@ pub struct DumpArgs {
 /// `ringlog log verify`
 #[derive(clap::Args, Clone, Debug)]
 pub struct VerifyArgs {
-    /// A data directory (of a broker that is stopped), or the directory of one partition
+    /// Data directory of a stopped broker, or the directory of one partition
     path: PathBuf,
 }
 
@@ -110,7 +114,11 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
         LogCommand::Seal(args) => {
             let cores = seal::seal(args)?;
             let mut out = Lines::new(to, json);
-            out.line("sealed", "sealed: every journal is in its segments", &[("cores", cores.into())])?;
+            out.line(
+                "sealed",
+                "sealed: all journals were replayed into segments",
+                &[("cores", cores.into())],
+            )?;
             out.finish()?;
             Ok(0)
         }

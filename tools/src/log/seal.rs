@@ -13,7 +13,7 @@ use server::cores::Cores;
 /// `ringlog log seal`
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct SealArgs {
-    /// A data directory (of a broker that is stopped)
+    /// Data directory of a stopped broker
     path: PathBuf,
 }
 
@@ -41,15 +41,18 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
 fn cores_of(data: &Path) -> anyhow::Result<usize> {
     let dir = data.join("cores");
     let entries = std::fs::read_dir(&dir).with_context(|| {
-        format!("{} is no data directory of a broker that ran: it has no cores", data.display())
+        format!("{} is not an initialized data directory: cannot read cores/", data.display())
     })?;
     let numbers = entries.filter_map(|e| e.ok()?.file_name().to_str()?.parse::<usize>().ok());
-    numbers.max().map(|last| last + 1).with_context(|| format!("{} holds no core", dir.display()))
+    numbers
+        .max()
+        .map(|last| last + 1)
+        .with_context(|| format!("{} contains no core directories", dir.display()))
 }
 
 fn node_id(data: &Path) -> anyhow::Result<i64> {
     let path = data.join("node.json");
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let node: serde_json::Value = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
-    node["node_id"].as_i64().with_context(|| format!("{} names no node id", path.display()))
+    node["node_id"].as_i64().with_context(|| format!("{} has no node_id field", path.display()))
 }

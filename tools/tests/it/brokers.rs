@@ -175,7 +175,7 @@ fn a_fourth_broker_joins_three_serves_a_partition_and_comes_back() {
     let (all, at) =
         (clients.map(|port| format!("127.0.0.1:{port}")).join(","), format!("127.0.0.1:{listen}"));
     let status = ringlog(&at, "cluster status", "");
-    assert!(status.contains("leads the quorum of 1,2,3\n"), "{status}");
+    assert!(status.contains(", voters 1,2,3\n"), "{status}");
     let row = status.lines().find(|line| line.starts_with('4')).expect("it is there");
     assert!(row.contains(&at) && row.ends_with("observer"), "{status}");
     ringlog(&at, "topic create orders --partitions 8 --replication-factor 2", "");
@@ -194,7 +194,7 @@ fn a_fourth_broker_joins_three_serves_a_partition_and_comes_back() {
     ringlog(&at, "produce -t orders", &format!("{}\n", second.join("\n")));
     brokers[0].start_again();
     brokers[0].until_said("ready BROKERS=", 2);
-    until("all replicas are in sync", || ringlog(&at, "cluster", "").contains("\nwell: "));
+    until("all replicas are in sync", || ringlog(&at, "cluster", "").contains("\nhealthy: "));
     assert_eq!(sorted(&ringlog(&all, "consume -t orders --exit", "")), [first, second].concat());
 }
 
@@ -312,7 +312,7 @@ fn a_cluster_outlives_the_broker_that_it_began_with() {
     ringlog(&at[1], "topic alter old --replication-factor 3", "");
     until("three vote, and have the topic", || {
         let status = ringlog(&at[0], "cluster", "");
-        status.contains("leads the quorum of 1,2,3\n") && status.contains("\nwell: ")
+        status.contains(", voters 1,2,3\n") && status.contains("\nhealthy: ")
     });
     first.kill();
     std::fs::remove_dir_all(dir.path().join("broker-1")).expect("its disk is gone");

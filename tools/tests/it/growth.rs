@@ -154,7 +154,7 @@ fn one_broker_grows_to_three_gives_them_all_it_has_and_is_stopped_for_good() {
     );
     writer.write(1000);
     let leaving = Working::start(&all, "cluster decommission 1");
-    leaving.until_said("broker 1 holds nothing any more: stop it now");
+    leaving.until_said("broker 1 has no replicas left: stop it now");
     writer.write(1000);
     first.kill();
     assert_eq!(leaving.end().0, Some(0));
@@ -163,7 +163,7 @@ fn one_broker_grows_to_three_gives_them_all_it_has_and_is_stopped_for_good() {
     let (rest, sent) = (growing.at(&[2, 3]), writer.end());
     assert_eq!(loads(&rest), [(2, 3, 3), (3, 3, 3)]);
     assert_eq!(limits(&rest), Vec::<Value>::new());
-    until("nothing is missed", || ringlog(&rest, "cluster", "").contains("\nwell: "));
+    until("nothing is missed", || ringlog(&rest, "cluster", "").contains("\nhealthy: "));
     let read = ringlog(&rest, "consume -t orders --exit", "");
     assert!(read.lines().eq(sent.iter()), "each record once, in its order");
 }
@@ -179,7 +179,7 @@ fn a_broker_that_is_added_is_waited_for_and_gets_its_share() {
     impatient.until_said("broker 2 has not joined");
     assert_eq!(impatient.end().0, Some(1));
     let adding = Working::start(&at, "cluster add 2");
-    adding.until_said("waits for broker 2");
+    adding.until_said("waiting for broker 2");
     let _second =
         Broker::join_by_command(dir.path(), 2, (growing.between[1], growing.between[0]), growing.clients[1]);
     assert_eq!(adding.end().0, Some(0));
@@ -198,7 +198,7 @@ fn a_machine_is_exchanged_for_another_though_it_alone_voted() {
     ringlog(&all, "consume -t orders -g readers --exit", "");
     let _second = growing.start(2);
     let leaving = Working::start(&all, "cluster drain 1");
-    leaving.until_said("broker 1 holds nothing any more: stop it now");
+    leaving.until_said("broker 1 has no replicas left: stop it now");
     first.kill();
     assert_eq!(leaving.end().0, Some(0));
     let rest = growing.at(&[2]);
@@ -218,7 +218,7 @@ fn a_voter_that_leaves_while_another_is_dead_leaves_a_quorum_behind() {
     third.kill();
     until("it is missed", || json_of(&rest, "cluster")["out_of_reach"] == json!([3]));
     let leaving = Working::start(&rest, "cluster decommission 1");
-    leaving.until_said("broker 1 holds nothing any more: stop it now");
+    leaving.until_said("broker 1 has no replicas left: stop it now");
     first.kill();
     assert_eq!(leaving.end().0, Some(0));
     ringlog(&rest, "topic create new", "");

@@ -39,7 +39,7 @@ impl Words {
         let found = (ANY..).zip(self.0).find(|(_, word)| bare(word) == bare(text));
         found
             .map(|(code, _)| code)
-            .ok_or_else(|| format!("write one of {}", self.0.join(", ").to_lowercase()))
+            .ok_or_else(|| format!("expected one of: {}", self.0.join(", ").to_lowercase()))
     }
 
     /// A number that only a newer broker knows stays a number.

@@ -10,53 +10,55 @@ use crate::cli::exit::Usage;
 /// Whose entries, and for what. Principals are not split at commas: names from certificates have them.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Flags {
-    /// Who is allowed: NAME, User:NAME, or * for everybody; may be repeated
+    /// Principal to allow: NAME, User:NAME, or * for all users; may be repeated
     #[arg(long, value_name = "PRINCIPAL")]
     allow_principal: Vec<String>,
-    /// From which addresses [default: all]
+    /// Client addresses to allow, comma-separated [default: all]
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     allow_host: Vec<String>,
-    /// Who is denied, whatever allows it; may be repeated
+    /// Principal to deny; a deny ACL overrides any allow ACL; may be repeated
     #[arg(long, value_name = "PRINCIPAL")]
     deny_principal: Vec<String>,
-    /// From which addresses [default: all]
+    /// Client addresses to deny, comma-separated [default: all]
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     deny_host: Vec<String>,
-    /// To list or delete: whose entries, allowing or denying
+    /// For list and delete: match both the allow and the deny ACLs of this principal
     #[arg(long)]
     principal: Vec<String>,
-    /// Topics; * is all
+    /// Topic resources, comma-separated; * means all topics
     #[arg(long, short, value_delimiter = ',')]
     topic: Vec<String>,
-    /// A group; may be repeated
+    /// Consumer group resource; may be repeated
     #[arg(long, short)]
     group: Vec<String>,
-    /// The cluster itself
+    /// Select the cluster resource
     #[arg(long)]
     cluster: bool,
-    /// A transactional id; may be repeated
+    /// Transactional ID resource; may be repeated
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
-    /// A delegation token; may be repeated
+    /// Delegation token resource; may be repeated
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
-    /// A user for whom tokens are made; may be repeated
+    /// User resource, which controls access to that user's delegation tokens; may be repeated
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
-    /// How names are meant: literal or prefixed; to list or delete also any, or match for all entries that apply to the
-    /// name [default: literal where a resource is named, else any]
+    /// Resource pattern type: literal or prefixed. List and delete also accept any, and match, which selects every ACL
+    /// that applies to the name [default: literal if a resource is given, otherwise any]
     #[arg(long, visible_alias = "pattern", value_name = "TYPE", value_parser = |text: &str| PATTERNS.code(text))]
     resource_pattern_type: Option<i8>,
-    /// all, read, write, create, delete, alter, describe, describe-configs, alter-configs, …; comma-separated
+    /// Operations, comma-separated: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
+    /// …
     #[arg(long, value_delimiter = ',', value_parser = |text: &str| OPERATIONS.code(text))]
     operation: Vec<i8>,
-    /// What a producer needs: write, describe and create on --topic, write and describe on --transactional-id
+    /// Shorthand for a producer's operations: write, describe and create on --topic; write and describe on
+    /// --transactional-id
     #[arg(long, requires = "topic", conflicts_with = "operation")]
     producer: bool,
-    /// With --producer: idempotent-write on the cluster, for brokers before Kafka 2.8
+    /// With --producer, add idempotent-write on the cluster, which brokers before Kafka 2.8 require
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// What a consumer needs: read and describe on --topic, read on --group
+    /// Shorthand for a consumer's operations: read and describe on --topic; read on --group
     #[arg(long, requires = "topic", requires = "group", conflicts_with = "operation")]
     consumer: bool,
 }
@@ -78,17 +80,17 @@ impl Flags {
                 Entry { name: None, .. } => "--topic, --group, --cluster or --transactional-id",
                 Entry { operation: ANY, .. } => "--operation, --producer or --consumer",
                 _ if PatternType::from_code(filter.pattern).is_none() => {
-                    "the pattern type literal or prefixed"
+                    "--pattern literal or --pattern prefixed"
                 }
                 // Elsewhere in this tool that is a pattern. Here it would name no topic, and deny nothing.
                 Entry { name: Some(name), resource, .. }
                     if *resource == ResourceType::Topic as i8 && name != WILDCARD && name.contains('*') =>
                 {
-                    "a topic without *; for all that begin alike use --pattern prefixed"
+                    "a topic name without *; to match a prefix, use --pattern prefixed"
                 }
                 _ => return Ok(Entry { host: filter.host.or(Some(WILDCARD.to_owned())), ..filter }),
             };
-            Err(Usage::new(format!("a new entry needs {lacks}")))
+            Err(Usage::new(format!("creating an ACL requires {lacks}")))
         };
         self.filters()?.into_iter().map(whole).collect()
     }
@@ -188,7 +190,8 @@ impl Flags {
             (ResourceType::Cluster, ..) if self.idempotent => &[IdempotentWrite],
             _ => {
                 return Err(Usage::new(format!(
-                    "this role needs nothing of a {resource:?}; use --operation for it"
+                    "the selected role (--producer or --consumer) has no operations on a {resource:?} \
+                     resource; use --operation"
                 )));
             }
         };

@@ -1,10 +1,10 @@
-//! `ringlog acl`: who may do what. Flags are those of `kafka-acls` and of rpk.
+//! `ringlog acl`: creates, lists and deletes ACLs. The flags follow `kafka-acls` and rpk.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `entry` | an entry or a filter, and the words for its numbers |
-//! | `flags` | which entries the flags stand for |
-//! | `calls` | Kafka's three requests |
+//! | `entry` | An ACL binding or filter, and the names of its protocol codes |
+//! | `flags` | Expands the flags into bindings or filters |
+//! | `requests` | Sends CreateAcls, DescribeAcls and DeleteAcls |
 
 mod calls;
 mod entry;
@@ -35,21 +35,21 @@ pub struct AclArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum AclCommand {
-    /// Allow or deny: one entry for each principal, host, resource and operation
+    /// Create one ACL for each combination of principal, host, resource and operation
     #[command(visible_alias = "add")]
     Create(Flags),
-    /// List entries; each flag narrows the list
+    /// List the ACLs that match the given filters
     #[command(visible_alias = "ls", alias = "describe")]
     List(Flags),
-    /// Delete the entries that `list` shows for the same flags
+    /// Delete the ACLs that `acl list` shows for the same filters
     #[command(visible_alias = "remove")]
     Delete {
         #[command(flatten)]
         flags: Flags,
-        /// Show them, and delete nothing
+        /// Show the matching ACLs without deleting them
         #[arg(long, alias = "dry")]
         dry_run: bool,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long, short, aliases = ["force", "no-confirm"])]
         yes: bool,
     },
@@ -71,7 +71,9 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
         AclCommand::List(flags) => ("acls", calls::describe(client, &flags.filters()?)?),
         AclCommand::Delete { flags, dry_run, yes } => {
             if !flags.names_something() {
-                return Err(Usage::new("name a principal or a resource whose entries are to go").into());
+                return Err(
+                    Usage::new("specify a principal or a resource whose ACLs should be deleted").into()
+                );
             }
             let found = calls::describe(client, &flags.filters()?)?;
             if *dry_run {

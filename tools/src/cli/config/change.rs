@@ -26,7 +26,7 @@ impl FromStr for Pair {
             Some((name, value)) if !name.trim().is_empty() => {
                 Ok(Pair { name: name.trim().to_owned(), value: value.trim().to_owned() })
             }
-            _ => Err(format!("{text:?} is not NAME=VALUE, such as retention.ms=3600000")),
+            _ => Err(format!("{text:?} is not NAME=VALUE (for example, retention.ms=3600000)")),
         }
     }
 }

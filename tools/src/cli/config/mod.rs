@@ -1,9 +1,9 @@
-//! `ringlog config`: what topics, groups and brokers are set to, where each value comes from, and changing it.
+//! `ringlog config`: shows and changes the settings of topics, groups and brokers.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `settings` | DescribeConfigs: resources and their settings |
-//! | `change` | IncrementalAlterConfigs: one setting at a time, the rest stays |
+//! | `settings` | Reads settings and their sources with DescribeConfigs |
+//! | `change` | Changes individual settings with IncrementalAlterConfigs |
 
 pub(super) mod change;
 pub(super) mod settings;
@@ -32,40 +32,40 @@ pub struct ConfigArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum ConfigCommand {
-    /// List what somebody has set at run time, on every topic, group and broker
+    /// List the dynamic overrides of all topics, groups and brokers
     #[command(visible_alias = "ls")]
     List,
-    /// Show settings, their values and where they come from
+    /// Show a resource's settings with their values and sources
     #[command(aliases = ["get", "show"])]
     Describe {
-        /// topic/NAME, group/ID, broker/ID, or broker for what holds for all brokers
+        /// Resource: topic/NAME, group/ID, broker/ID, or broker for the cluster-wide defaults
         resource: Resource,
-        /// Only these settings; without names, all
+        /// Settings to show [default: all]
         names: Vec<String>,
-        /// What each setting does, too
+        /// Include each setting's description
         #[arg(long)]
         docs: bool,
     },
     /// Change settings
     Set {
-        /// topic/NAME, group/ID, broker/ID, or broker for what holds for all brokers
+        /// Resource: topic/NAME, group/ID, broker/ID, or broker for the cluster-wide defaults
         resource: Resource,
-        /// NAME=VALUE; for lists NAME+=WORD adds and NAME-=WORD takes away
+        /// Settings to change; for a list setting, NAME+=ITEM appends an item and NAME-=ITEM removes one
         #[arg(required = true, value_name = "NAME=VALUE")]
         changes: Vec<Change>,
-        /// Check, change nothing
+        /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
     },
-    /// Take settings back to their defaults
+    /// Reset settings to their defaults
     #[command(visible_alias = "rm")]
     Delete {
-        /// topic/NAME, group/ID, broker/ID, or broker for what holds for all brokers
+        /// Resource: topic/NAME, group/ID, broker/ID, or broker for the cluster-wide defaults
         resource: Resource,
-        /// Names
+        /// Settings to reset
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
-        /// Check, change nothing
+        /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
     },
@@ -136,7 +136,7 @@ fn describe(resource: &Resource, found: &[Setting], docs: bool, look: Look) {
     }
     let mut heads = vec!["SETTING", "VALUE", "SOURCE", "TYPE"];
     if docs {
-        heads.push("WHAT IT DOES");
+        heads.push("DESCRIPTION");
     }
     let row = |s: &Setting| {
         let change = if s.read_only { ", read only" } else { "" };

@@ -83,7 +83,10 @@ pub(super) fn place(
         };
         let next = wanted.clamp(start, end);
         if next != wanted {
-            eprintln!("{}/{} has offsets {start} to {end}: begins at {next}", place.0, place.1);
+            eprintln!(
+                "requested offset is out of range for {}/{} ({start} to {end}); starting at {next}",
+                place.0, place.1
+            );
         }
         cursors.push(Cursor { place, leader: -1, next, end, committed: next });
     }

@@ -114,7 +114,8 @@ impl Member {
         let (code, id) = (answer.error_code, answer.member_id.into_owned());
         let (generation, leads) = (answer.generation_id, answer.leader == id && !answer.skip_assignment);
         let candidate = |m: join_group::Member<'_>| {
-            let wanted = Subscription::from_bytes(&m.metadata).context("another member's subscription")?;
+            let wanted =
+                Subscription::from_bytes(&m.metadata).context("cannot decode a member's subscription")?;
             let topics = wanted.topics.into_iter().map(str::to_owned).collect();
             let instance = m.group_instance_id.map(std::borrow::Cow::into_owned);
             anyhow::Ok(Candidate { id: m.member_id.into_owned(), instance, topics })
@@ -146,7 +147,7 @@ impl Member {
         client.set_patience(JOIN_PATIENCE)?;
         let answer: sync_group::Response<'_> = client.call(&request)?;
         let code = answer.error_code;
-        let parts = parts_of(&answer.assignment).context("our assignment");
+        let parts = parts_of(&answer.assignment).context("cannot decode the partition assignment");
         cluster.node(self.coordinator)?.set_patience(CALL_TIMEOUT)?;
         if code.is_err() {
             return Ok(Err(code));
@@ -224,7 +225,7 @@ impl Member {
         if !code.is_err() {
             cursors.iter_mut().for_each(|c| c.committed = c.next);
         }
-        self.stays(cluster, code, "commit for")
+        self.stays(cluster, code, "commit offsets for")
     }
 
     /// The last commit, tried again for a while.
@@ -240,7 +241,7 @@ impl Member {
         let printed = |cursors: &[Cursor]| cursors.iter().any(|c| c.next != c.committed);
         while self.commit(cluster, cursors)? && printed(cursors) && Instant::now() < deadline {}
         if printed(cursors) {
-            bail!("group {} took no last commit: it will see some records again", self.group);
+            bail!("final offset commit failed for group {}; some records will be consumed again", self.group);
         }
         Ok(())
     }

@@ -1,15 +1,15 @@
-//! `ringlog consume`: the records of topics to standard output, alone or as a member of a group.
+//! `ringlog consume`: prints records to standard output, as a standalone consumer or as a group member.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `topics` | which topics, and what has changed about them since |
-//! | `begin` | where to begin, as people write it |
-//! | `reader` | from partitions to standard output |
-//! | `member` | a member of a group: join, heartbeat, commit, leave |
-//! | `range` | who gets what, when we are the group's leader |
+//! | `topics` | Resolves topic names and patterns, and remembers which partitions existed at startup |
+//! | `start_offset` | Parses `--offset` and resolves it for each partition |
+//! | `reader` | Fetches and prints records |
+//! | `member` | Classic group protocol: join, heartbeat, commit and leave |
+//! | `range_assignor` | Assigns partitions when this consumer is the group leader |
 //!
-//! Invariants: what a group commits has left through standard output before; partitions and topics that are added later
-//! are read too, from their start.
+//! An offset is committed only after its records have been flushed to standard output. Partitions and matching topics
+//! that are created later are consumed from their log start offset.
 
 mod begin;
 mod member;
@@ -42,20 +42,21 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 pub struct ConsumeArgs {
     #[command(flatten)]
     brokers: Brokers,
-    /// Topics: NAME, NAME* or ^REGEX; may be repeated. Those that a pattern takes may come later
+    /// Topics to consume: NAME, NAME* or ^REGEX; may be repeated. Patterns also match topics created later
     #[arg(long, short, required_unless_present = "bare", conflicts_with = "bare", value_delimiter = ',')]
     topic: Vec<Pattern>,
     // As rpk has it.
     #[arg(value_name = "TOPIC", value_delimiter = ',', hide = true)]
     bare: Vec<Pattern>,
-    /// The partitions; without them, all
+    /// Partitions to consume, comma-separated [default: all]
     #[arg(long, short, value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Read as a member of this group, which shares the partitions; what was printed is committed
+    /// Join this consumer group and commit the offsets of printed records
     #[arg(long, short, conflicts_with = "partition")]
     group: Option<String>,
-    /// Where to begin in each partition: start, end, an offset, +N from the start, -N from the end, @TIME or @-1h.
-    /// A partition that has no such offset begins at its nearest end. With --group: where nothing is committed
+    /// Start position in each partition: start, end, an offset, +N from the start, -N from the end, @TIME or @-1h. An
+    /// out-of-range offset is clamped. With --group, only start and end are allowed, and apply to partitions without a
+    /// committed offset
     #[arg(long, short, default_value = "start", allow_hyphen_values = true)]
     offset: Begin,
     // Kafka's tool must be told what is the default here.
@@ -64,17 +65,18 @@ pub struct ConsumeArgs {
     /// Stop after this many records
     #[arg(long, short = 'n', value_name = "N", aliases = ["max-messages", "num"])]
     count: Option<u64>,
-    /// What is read of transactions: committed leaves out aborted records and waits for open transactions
+    /// Transaction isolation level
     #[arg(long, value_enum, ignore_case = true, default_value = "uncommitted")]
     isolation_level: Isolation,
     /// Stop at the end of the topic
     #[arg(long, short)]
     exit: bool,
-    /// json (one object a line), hex, base64, or a text with verbs: %t topic, %p partition, %o offset, %T time, %k key, %v
-    /// value, %h headers, %K and %V their sizes, %v{hex}, %v{base64}, \n \t \xNN
+    /// Output format: json (one object per line), hex, base64, or a template. Placeholders: %t topic, %p partition, %o
+    /// offset, %T timestamp, %k key, %v value, %h headers, %K key size, %V value size, %v{hex}, %v{base64}. Escapes: \n
+    /// \t \xNN
     #[arg(long, short, default_value = "%v\\n", conflicts_with = "json")]
     format: Format,
-    /// The same as --format json
+    /// Shorthand for --format json
     #[arg(long, short = 'J')]
     json: bool,
 }
@@ -82,10 +84,10 @@ pub struct ConsumeArgs {
 /// What is read of transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Isolation {
-    /// All that was written
+    /// Read all records, including those of open and aborted transactions
     #[value(alias = "read_uncommitted", alias = "read-uncommitted")]
     Uncommitted,
-    /// What counts
+    /// Skip aborted records and wait for open transactions to complete
     #[value(alias = "read_committed", alias = "read-committed")]
     Committed,
 }
@@ -183,7 +185,7 @@ enum Turn {
 
 fn in_group(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> anyhow::Result<u8> {
     if !matches!(args.offset, Begin::Start | Begin::End) {
-        return Err(Usage::new("with --group, --offset is start or end: where nothing is committed").into());
+        return Err(Usage::new("with --group, --offset must be start or end").into());
     }
     let stop = perf::stop::on_signal()?;
     let mut reader = Reader::new(cluster, args)?;

@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         let topics = look(cluster, args.topics())?;
         if topics.is_empty() {
             let wanted: Vec<&str> = args.topics().iter().map(|pattern| pattern.text()).collect();
-            let says = format!("no topic is like {}", wanted.join(", "));
+            let says = format!("no topic matches {}", wanted.join(", "));
             if args.exit {
                 anyhow::bail!(says);
             }
@@ -196,7 +196,7 @@ impl<'a> Reader<'a> {
             return false;
         }
         if self.away_since.is_none() {
-            eprintln!("{}; trying again", crate::cli::exit::sentence(error));
+            eprintln!("{}; retrying", crate::cli::exit::sentence(error));
         }
         self.away_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE
     }
@@ -331,7 +331,7 @@ impl<'a> Reader<'a> {
         let found = cluster.offsets(&self.topics, std::slice::from_ref(&cursor.place), EARLIEST)?;
         if let Some(start) = found.known(&cursor.place) {
             eprintln!(
-                "{}/{} has no offset {}: goes on at {start}",
+                "{}/{}: offset {} is out of range; resuming at {start}",
                 cursor.place.0, cursor.place.1, cursor.next
             );
             cursor.next = start;

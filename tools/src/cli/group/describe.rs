@@ -43,7 +43,7 @@ fn print_one(view: &View) {
         print!("{}", partitions(view, room));
     }
     for idle in view.members.iter().filter(|m| m.parts.values().all(Vec::is_empty)) {
-        println!("member {} ({} {}) has no partition", idle.id, idle.client_id, idle.host);
+        println!("member {} ({} {}) has no partitions assigned", idle.id, idle.client_id, idle.host);
     }
 }
 

@@ -1,16 +1,15 @@
-//! `ringlog group`: list, describe, reset-offsets, delete. Everything is asked with Kafka's own requests,
-//! so any broker that speaks the protocol will do.
+//! `ringlog group`: lists, describes and deletes consumer groups, and resets their offsets.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `view` | a group in full: state, members, commits, lag, put together from several answers |
-//! | `parts` | the partitions of a member, as consumers tell them each other |
-//! | `describe` | a group as a table or as JSON |
-//! | `scope` | which partitions a command is about: `orders`, `orders:0,2`, all, or a file |
-//! | `offsets_file` | a file of offsets, as it was exported or as a spreadsheet saved it |
-//! | `reset` | where a group is to go on reading: planned first, committed with `--execute` |
+//! | `view` | Collects a group's state, members, committed offsets and lag |
+//! | `assignment` | Encodes and decodes a member's partition assignment |
+//! | `describe` | Prints groups as tables or JSON |
+//! | `selector` | Parses and resolves partition selectors such as `orders:0,2` |
+//! | `offsets_file` | Parses the CSV file of `--from-file` |
+//! | `reset` | Plans an offset reset and commits it |
 //!
-//! Invariants: nothing changes without `--execute` or `--yes`; a group that has members is not reset.
+//! A reset requires `--execute` and an empty group. A deletion requires confirmation or `--yes`.
 
 mod describe;
 mod offsets_file;
@@ -46,13 +45,13 @@ pub struct GroupArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum GroupCommand {
-    /// List groups, their state and their protocol
+    /// List groups with their state, type and coordinator
     #[command(visible_alias = "ls")]
     List {
-        /// Only these: NAME, NAME* or ^REGEX
+        /// Groups to list: NAME, NAME* or ^REGEX [default: all]
         #[arg(value_name = "GROUPS")]
         groups: Vec<Pattern>,
-        /// Only groups in this state, such as Stable or Empty; may be repeated
+        /// List only groups in this state, such as Stable or Empty; may be repeated
         #[arg(long, alias = "states", value_name = "STATE", value_delimiter = ',')]
         state: Vec<State>,
     },
@@ -61,17 +60,17 @@ enum GroupCommand {
         #[command(flatten)]
         groups: Groups,
     },
-    /// Choose where an empty group goes on reading; without --execute, only show it
+    /// Reset the committed offsets of an empty group; this is a dry run unless --execute is given
     ResetOffsets(reset::ResetArgs),
-    /// Delete empty groups with everything that they committed
+    /// Delete empty groups and their committed offsets
     #[command(visible_alias = "rm")]
     Delete {
         #[command(flatten)]
         groups: Groups,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
-        /// A group that is not there is as good as deleted
+        /// Skip groups that do not exist
         #[arg(long)]
         if_exists: bool,
     },
@@ -101,7 +100,7 @@ impl FromStr for State {
         let known = STATES.iter().find(|state| state.eq_ignore_ascii_case(&letters));
         known
             .map(|state| State(state))
-            .ok_or_else(|| format!("{text:?} is no state of a group: {}", STATES.join(", ")))
+            .ok_or_else(|| format!("unknown group state {text:?}; expected one of: {}", STATES.join(", ")))
     }
 }
 

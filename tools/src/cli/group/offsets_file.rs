@@ -77,12 +77,12 @@ fn parse(text: &str, group: &str) -> Result<BTreeMap<Place, i64>, String> {
             found.and_then(|c| Some((c, cells.get(c.topic)?, cells.get(c.partition)?, cells.get(c.offset)?)));
         let (found, topic, partition, offset) = row.ok_or_else(|| says(LINE))?;
         if topic.is_empty() {
-            return Err(says(&format!("no topic: {LINE}")));
+            return Err(says(&format!("missing topic: {LINE}")));
         }
         columns = Some(found);
         let (partition, offset) = (
             digits("partition", partition)
-                .and_then(|n| i32::try_from(n).map_err(|_| format!("{n} is no partition"))),
+                .and_then(|n| i32::try_from(n).map_err(|_| format!("{n} is not a valid partition"))),
             digits("offset", offset),
         );
         let (partition, offset) = (partition.map_err(|e| says(&e))?, offset.map_err(|e| says(&e))?);
@@ -93,23 +93,23 @@ fn parse(text: &str, group: &str) -> Result<BTreeMap<Place, i64>, String> {
         if let Some(other) =
             wanted.insert(((*topic).to_owned(), partition), offset).filter(|other| *other != offset)
         {
-            return Err(says(&format!("{topic},{partition} is to go to {other} and to {offset}")));
+            return Err(says(&format!("conflicting offsets for {topic},{partition}: {other} and {offset}")));
         }
     }
     match others {
         others if wanted.is_empty() && others > 0 => {
-            Err(format!(" it has {others} offsets of other groups, none of {group}"))
+            Err(format!(" no offsets for group {group}, only {others} for other groups"))
         }
         _ => Ok(wanted),
     }
 }
 
-const LINE: &str = "a line is topic,partition,offset";
+const LINE: &str = "expected topic,partition,offset";
 
 /// A number in digits alone. Spreadsheets write 1.2E+11, and with it the digits are gone.
 fn digits(what: &str, cell: &str) -> Result<i64, String> {
     let number = cell.parse::<i64>().ok().filter(|_| cell.bytes().all(|b| b.is_ascii_digit()));
-    number.ok_or_else(|| format!("{cell:?} is no {what}: {LINE}, numbers in digits alone"))
+    number.ok_or_else(|| format!("{cell:?} is not a valid {what}: {LINE}, with digits only in numbers"))
 }
 
 fn has_digit(cell: &str) -> bool {
@@ -148,17 +148,17 @@ mod tests {
     #[test]
     fn what_is_not_clear_is_refused_with_its_line() {
         let cases = [
-            ("orders,0\n", "1: a line is topic,partition,offset"),
-            ("orders 0 2\norders,1,3\n", "1: a line is"),
-            ("orders,0,2\norders,1,1.2E+11\n", "2: \"1.2E+11\" is no offset"),
-            ("orders,0,-1\n", "1: \"-1\" is no offset"),
-            ("other,orders,0,2\n", " it has 1 offsets of other groups, none of pay"),
-            ("orders,0,2\nor,ders,1,2\n", "2: a line is"),
-            ("topic,partition,offset\n,0,17\n", "2: no topic"),
-            ("orders,0,2,x\n", "1: \"x\" is no offset"),
-            ("orders,0,2\nheads,in,between\n", "2: \"in\" is no partition"),
-            ("orders,0,2\norders,0,3\n", "2: orders,0 is to go to 2 and to 3"),
-            ("0,orders,2\n", "1: \"orders\" is no partition"),
+            ("orders,0\n", "1: expected topic,partition,offset"),
+            ("orders 0 2\norders,1,3\n", "1: expected"),
+            ("orders,0,2\norders,1,1.2E+11\n", "2: \"1.2E+11\" is not a valid offset"),
+            ("orders,0,-1\n", "1: \"-1\" is not a valid offset"),
+            ("other,orders,0,2\n", " no offsets for group pay, only 1 for other groups"),
+            ("orders,0,2\nor,ders,1,2\n", "2: expected"),
+            ("topic,partition,offset\n,0,17\n", "2: missing topic"),
+            ("orders,0,2,x\n", "1: \"x\" is not a valid offset"),
+            ("orders,0,2\nheads,in,between\n", "2: \"in\" is not a valid partition"),
+            ("orders,0,2\norders,0,3\n", "2: conflicting offsets for orders,0: 2 and 3"),
+            ("0,orders,2\n", "1: \"orders\" is not a valid partition"),
         ];
         for (text, says) in cases {
             let said = parse(text, "pay").expect_err(text);

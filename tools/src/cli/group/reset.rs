@@ -23,50 +23,50 @@ use crate::cli::table::table;
 #[command(group = ArgGroup::new("to").required(true))]
 #[command(group = ArgGroup::new("scope").required(true).multiple(true).args(["topic", "all_topics", "from_file"]))]
 pub(super) struct ResetArgs {
-    /// The group
+    /// Consumer group ID
     #[arg(required = true)]
     group: Option<String>,
-    /// The same, as Kafka's tool wants it
+    /// Consumer group ID, in the syntax of kafka-consumer-groups
     #[arg(long = "group", hide = true, conflicts_with = "group")]
     named: Option<String>,
-    /// A topic, or some of its partitions: orders or orders:0,2; may be repeated
+    /// Topic or partitions to reset, such as orders or orders:0,2; may be repeated
     #[arg(long, short, value_name = "TOPIC[:P,P]")]
     topic: Vec<Scope>,
-    /// Every topic that the group has committed
+    /// Reset every partition for which the group has a committed offset
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
-    /// To the oldest record that is left
+    /// Reset to the log start offset
     #[arg(long, group = "to")]
     to_earliest: bool,
-    /// To the end: only what comes from now on
+    /// Reset to the latest offset, skipping all existing records
     #[arg(long, group = "to")]
     to_latest: bool,
-    /// To where it is: a commit of what is committed, or of the end where nothing is
+    /// Keep the committed offset, or use the latest offset if none is committed
     #[arg(long, group = "to")]
     to_current: bool,
-    /// To this offset
+    /// Reset to this offset
     #[arg(long, group = "to", value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// To the first record at or after this time: 2026-11-22T07:12:30, UTC unless Z or +01:00 says otherwise; or
-    /// seconds or ms since the epoch
+    /// Reset to the first record at or after this time: 2026-11-22T07:12:30 (UTC unless a zone such as +01:00 follows),
+    /// or a Unix timestamp in seconds or milliseconds
     #[arg(long, group = "to", value_name = "TIME")]
     to_datetime: Option<Moment>,
-    /// To the first record of the last stretch of time: 2h, PT1H30M, P7D
+    /// Reset to the first record that is at most this old, such as 2h, PT1H30M or P7D
     #[arg(long, group = "to", value_name = "DURATION")]
     by_duration: Option<Stretch>,
-    /// Forward, or back if negative, from where it is
+    /// Move the committed offset forward by N, or backward if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// To what a file says: lines topic,partition,offset, as --export prints them and spreadsheets save them
+    /// Reset to the offsets in a CSV file of topic,partition,offset lines, as written by --export
     #[arg(long, group = "to", value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
-    /// Commit the plan
+    /// Commit the new offsets
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
-    /// Only show the plan; this is the default
+    /// Show the new offsets without committing them (default)
     #[arg(long)]
     dry_run: bool,
-    /// Print the plan as lines topic,partition,offset
+    /// Print the new offsets as topic,partition,offset lines
     #[arg(long)]
     export: bool,
 }
@@ -91,7 +91,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow
     let state = view::state(cluster, coordinator, args.group())?;
     if let Some(state) = state.filter(|s| s != "Empty" && s != "Dead") {
         bail!(
-            "group {} is {state}: offsets are reset while it has no members, so stop its consumers",
+            "group {} is {state}: only an empty group can be reset, so stop its consumers first",
             args.group()
         );
     }
@@ -111,10 +111,10 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow
         }
     };
     if let (true, Some(file)) = (wanted.is_empty(), &args.from_file) {
-        return Err(Usage::new(format!("{} names no partition", file.display())).into());
+        return Err(Usage::new(format!("{} contains no offsets", file.display())).into());
     }
     if wanted.is_empty() {
-        bail!("group {} has committed nothing: name topics with --topic", args.group());
+        bail!("group {} has no committed offsets; select topics with --topic", args.group());
     }
     let steps = plan(cluster, args, &current, &wanted)?;
     if args.execute {
@@ -122,7 +122,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow
     }
     show(args, &steps, look);
     if !args.execute {
-        eprintln!("dry run: nothing was changed; add --execute to commit this");
+        eprintln!("dry run: nothing was changed; add --execute to commit these offsets");
     }
     Ok(())
 }
@@ -163,7 +163,10 @@ fn plan(
         };
         let within = to.clamp(start, end);
         if within != to {
-            eprintln!("{}:{} has offsets {start} to {end}: {to} becomes {within}", place.0, place.1);
+            eprintln!(
+                "offset {to} is out of range for {}:{} ({start} to {end}); using {within}",
+                place.0, place.1
+            );
         }
         steps.push(Step { place, from, to: within });
     }

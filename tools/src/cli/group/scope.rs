@@ -23,12 +23,12 @@ impl FromStr for Scope {
             Some((topic, list)) => {
                 let numbers: Result<Vec<i32>, _> = list.split(',').map(str::parse).collect();
                 let numbers = numbers.ok().filter(|list| list.iter().all(|n| *n >= 0));
-                let says = || format!("{text:?}: partitions are numbers, as in {topic}:0,2");
+                let says = || format!("{text:?}: expected partition numbers, as in {topic}:0,2");
                 (topic, numbers.ok_or_else(says)?)
             }
         };
         if topic.is_empty() {
-            return Err("a topic has a name".to_owned());
+            return Err("the topic name is empty".to_owned());
         }
         topic.parse::<Pattern>()?;
         Ok(Scope { topic: topic.to_owned(), partitions })
@@ -48,7 +48,7 @@ pub(super) fn places(cluster: &mut Cluster, scopes: &[Scope]) -> anyhow::Result<
             cluster.existing(std::slice::from_ref(&scope.topic))?
         };
         if topics.is_empty() {
-            anyhow::bail!("no topic is like {}{}", scope.topic, hint(&scope.topic));
+            anyhow::bail!("no topic matches {}{}", scope.topic, hint(&scope.topic));
         }
         for topic in &topics {
             let all: Vec<i32> = topic.partitions.iter().map(|p| p.index).collect();

@@ -163,7 +163,7 @@ pub(in crate::cli) fn committed(
     })?;
     // A group that was never there has committed nothing.
     if code.is_err() && code != ErrorCode::GroupIdNotFound {
-        return Err(refused(format!("committed offsets of group {group}"), code, None));
+        return Err(refused(format!("fetch the committed offsets of group {group}"), code, None));
     }
     Ok(found)
 }

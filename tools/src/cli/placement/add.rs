@@ -18,10 +18,10 @@ use crate::cli::output::Look;
 /// `ringlog cluster add`
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct AddArgs {
-    /// Its id
+    /// ID of the new broker
     #[arg(value_name = "ID")]
     node: i32,
-    /// How long to wait for it to join
+    /// How long to wait for the broker to join
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     wait: u32,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(in crate::cli) fn run(cluster: &mut Cluster, args: &AddArgs, look: Look) -> 
     let give_up = Instant::now() + Duration::from_secs(args.wait.into());
     let how = format!("start it with `ringlog cluster join HOST:PORT --id {node} …`");
     if !cluster.members.contains_key(&node) && args.wait > 0 {
-        eprintln!("waits for broker {node}: {how}");
+        eprintln!("waiting for broker {node}: {how}");
     }
     while !cluster.members.contains_key(&node) {
         if stop.load(Ordering::Relaxed) {

@@ -26,18 +26,19 @@ use crate::cli::table::terminal_columns;
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 
 const ABOUT_STOPPING: &str = "\
-While it works the broker gets no new replicas. Ctrl-C stops it: what is under
-way is taken back, and the broker stays. Run it again to go on. A broker that
-is gone already is forgotten once others have copies of what it had.";
+The broker is cordoned while this command runs, so it gets no new replicas.
+Ctrl-C cancels the reassignments in progress and keeps the broker in the
+cluster; rerun the command to continue. A broker that is already down is
+unregistered as soon as its replicas have been rebuilt on other brokers.";
 
 /// `ringlog cluster decommission`
 #[derive(Args, Clone, Debug)]
 #[command(after_help = ABOUT_STOPPING)]
 pub(in crate::cli) struct DecommissionArgs {
-    /// Its id
+    /// ID of the broker to remove
     #[arg(value_name = "ID")]
     node: i32,
-    /// Where fewer brokers are left than a partition has replicas, it has fewer from then on
+    /// Reduce the replication factor of partitions that have more replicas than there are remaining brokers
     #[arg(long)]
     fewer_replicas: bool,
     #[command(flatten)]
@@ -124,7 +125,7 @@ fn forget(cluster: &mut Cluster, leaving: Leaving, stop: &AtomicBool) -> anyhow:
             break;
         }
         if !is_told {
-            eprintln!("broker {node} holds nothing any more: stop it now, and it is forgotten");
+            eprintln!("broker {node} has no replicas left: stop it now to finish decommissioning");
             is_told = true;
         }
         sleep(LOOK_EVERY);
@@ -154,8 +155,8 @@ fn check(survey: &Survey, plan: &Plan, node: i32) -> anyhow::Result<()> {
     if let Some(first) = plan.stuck.first() {
         let topics: BTreeSet<&str> = plan.stuck.iter().map(|at| survey.places[*at].0.as_str()).collect();
         anyhow::bail!(
-            "no other broker can take {} ({} in all, of topics {}): add a broker, free some disk, or have fewer replicas \
-             with --fewer-replicas",
+            "no other broker can take {} ({} affected in total, in topics {}): add a broker, free \
+             disk space, or reduce the replication factor with --fewer-replicas",
             name(first),
             plan.stuck.len(),
             topics.into_iter().collect::<Vec<_>>().join(", ")
@@ -164,7 +165,10 @@ fn check(survey: &Survey, plan: &Plan, node: i32) -> anyhow::Result<()> {
     let leaderless =
         survey.leaderless.iter().find(|at| survey.holdings[**at].replicas.contains(&NodeId(node)));
     match leaderless {
-        Some(at) => anyhow::bail!("{} has no leader: nobody can copy it", name(at)),
+        Some(at) => anyhow::bail!(
+            "{} has no leader, so it cannot be reassigned; see `ringlog cluster status`",
+            name(at)
+        ),
         None => Ok(()),
     }
 }

@@ -1,14 +1,16 @@
-//! `ringlog cluster add`, `rebalance` and `decommission`: replicas go where they should lie, while clients work. What should lie where
-//! decides `engine::controller::balance`; all else is said in Kafka's own requests.
+//! `ringlog cluster add`, `rebalance` and `decommission`: online partition reassignment.
 //!
-//! | file | does |
+//! `engine::controller::balance` computes the plan. This module collects its input and executes it with standard Kafka
+//! admin requests.
+//!
+//! | File | Purpose |
 //! |---|---|
-//! | `add`, `rebalance`, `decommission` | the commands |
-//! | `survey` | what a plan needs to know of the cluster |
-//! | `execute` | a plan, step by step, until it is done or somebody stops it |
-//! | `throttle` | how fast, and that no limit is left behind |
-//! | `vote` | a broker that goes leaves nobody without a quorum |
-//! | `show` | a plan for people and programs |
+//! | `add`, `rebalance`, `decommission` | The commands |
+//! | `survey` | Collects brokers, racks, disk capacities and partition sizes |
+//! | `execute` | Executes a plan in steps, and cancels the current step on failure or interruption |
+//! | `throttle` | Sets and removes replication throttles |
+//! | `voter_handover` | Changes the metadata voters so that the quorum survives a broker's removal |
+//! | `show` | Formats a plan as text or JSON |
 
 pub(super) mod add;
 pub(super) mod decommission;
@@ -22,10 +24,10 @@ mod vote;
 /// What all of them take.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(super) struct Pace {
-    /// Bytes a second that each broker gives and gets at most; 0 for no limit. It is gone when the command ends
+    /// Replication throttle per broker, in bytes per second; 0 means unlimited. It is removed when the command ends
     #[arg(long, value_name = "BYTES", default_value_t = 20_000_000)]
     throttle: u64,
-    /// Show the plan, change nothing
+    /// Show the plan without executing it
     #[arg(long)]
     dry_run: bool,
 }

@@ -17,9 +17,9 @@ use crate::cli::reassign::moves;
 use crate::cli::table::{counted, terminal_columns};
 
 const ABOUT_STOPPING: &str = "\
-Ctrl-C stops it: what is under way is taken back, and no limit is left. To go
-on, run it again: it plans what is left. If it was killed, the next run waits
-for what is still under way, and removes the limits that were left behind.";
+Ctrl-C cancels the reassignments in progress and removes this run's throttles.
+Rerun the command to continue. If a run was killed, the next run waits for its
+reassignments to finish and removes the throttles that it left behind.";
 
 /// `ringlog cluster rebalance`
 #[derive(Args, Clone, Debug)]
@@ -27,7 +27,8 @@ for what is still under way, and removes the limits that were left behind.";
 pub(in crate::cli) struct RebalanceArgs {
     #[command(flatten)]
     pace: Pace,
-    /// Take back all replicas that are on their way, whoever sent them, and remove the limits of copying
+    /// Cancel all reassignments and remove the topic and cluster-wide replication throttles, including those of other
+    /// tools
     #[arg(long, conflicts_with = "dry_run")]
     cancel: bool,
 }
@@ -70,7 +71,7 @@ pub(super) fn told(end: End) -> u8 {
     match end {
         End::Done => 0,
         End::Stopped => {
-            eprintln!("stopped: what was under way is taken back; run it again to go on");
+            eprintln!("interrupted: this run's unfinished reassignments were cancelled; rerun to continue");
             exit::INTERRUPTED
         }
     }
@@ -81,8 +82,8 @@ pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Resu
     let under_way = patiently(cluster, moves)?.len();
     if under_way > 0 {
         eprintln!(
-            "waits for {} on the way already: ringlog partition describe shows them, \
-             ringlog cluster rebalance --cancel takes them back",
+            "waiting for {} already being reassigned; see `ringlog partition describe`, or cancel \
+             with `ringlog cluster rebalance --cancel`",
             counted(under_way, "partition")
         );
         if until_still(cluster, stop, |_| true)? == End::Stopped {
@@ -111,7 +112,7 @@ fn cancel(cluster: &mut Cluster, look: Look) -> anyhow::Result<u8> {
             let names: Vec<_> = names.collect();
             print_json([("cancelled", names.into()), ("throttles_removed", throttles_removed.into())]);
         }
-        Look::Text => println!("took back {}", counted(back.len(), "partition")),
+        Look::Text => println!("cancelled the reassignment of {}", counted(back.len(), "partition")),
     }
     Ok(0)
 }

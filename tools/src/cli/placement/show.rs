@@ -89,7 +89,7 @@ impl Planned<'_> {
                 ]
             })
             .collect();
-        let mut out = table_within(room, &["BROKER", "RACK", "BYTES", "REPLICAS", "LEADS"], &brokers);
+        let mut out = table_within(room, &["BROKER", "RACK", "BYTES", "REPLICAS", "LEADERS"], &brokers);
         let list = |nodes: &[NodeId]| numbers(nodes).iter().map(i32::to_string).collect::<Vec<_>>().join(",");
         let row = |one: &Move| {
             let ((topic, partition), old) =
@@ -104,21 +104,21 @@ impl Planned<'_> {
         };
         let rows: Vec<_> = self.moves.iter().take(ROWS_MAX).map(row).collect();
         if !rows.is_empty() {
-            out.push_str(&table_within(room, &["TOPIC", "PARTITION", "FROM", "TO", "COPIES"], &rows));
+            out.push_str(&table_within(room, &["TOPIC", "PARTITION", "FROM", "TO", "BYTES"], &rows));
         }
         if self.moves.len() > ROWS_MAX {
-            let _ = writeln!(out, "and {} more (--format json has all)", self.moves.len() - ROWS_MAX);
+            let _ = writeln!(out, "and {} more (--format json lists all)", self.moves.len() - ROWS_MAX);
         }
         let (count, bytes) = (counted(self.moves.len(), "partition"), units::bytes(self.bytes()));
         let time = match self.seconds() {
             Some(seconds) => {
                 let rate = units::bytes(self.rate);
-                format!("about {} at {rate}/s a broker", units::about(seconds as f64))
+                format!("about {} at {rate}/s per broker", units::about(seconds as f64))
             }
-            None => "as fast as the brokers can".to_owned(),
+            None => "unthrottled".to_owned(),
         };
         let _ = match self.moves {
-            [] => writeln!(out, "nothing has to move"),
+            [] => writeln!(out, "no partitions need to move"),
             _ => writeln!(out, "{count} to move, {bytes} to copy: {time}"),
         };
         out
@@ -154,12 +154,12 @@ mod tests {
         let plan = plan(&survey.members, &survey.holdings);
         let planned = Planned { survey: &survey, moves: &plan.moves, rate: 20_000_000 };
         let expected = "\
-BROKER  RACK  BYTES                 REPLICAS  LEADS
+BROKER  RACK  BYTES                 REPLICAS  LEADERS
 1       -     76.3 MiB -> 38.1 MiB  2 -> 1    2 -> 1
 2       -     0 B -> 38.1 MiB       0 -> 1    0 -> 1
-TOPIC   PARTITION  FROM  TO  COPIES
+TOPIC   PARTITION  FROM  TO  BYTES
 orders  0          1     2   38.1 MiB
-1 partition to move, 38.1 MiB to copy: about 2 s at 19.1 MiB/s a broker
+1 partition to move, 38.1 MiB to copy: about 2 s at 19.1 MiB/s per broker
 ";
         assert_eq!(planned.text(None), expected);
         let [partitions, bytes, seconds, brokers] = planned.json().map(|(_, value)| value);
@@ -169,6 +169,6 @@ orders  0          1     2   38.1 MiB
         );
         assert_eq!((&brokers[1]["replicas"], &brokers[1]["new_replicas"]), (&json!(0), &json!(1)));
         let nothing = Planned { moves: &[], ..planned }.text(None);
-        assert!(nothing.ends_with("\nnothing has to move\n"), "{nothing}");
+        assert!(nothing.ends_with("\nno partitions need to move\n"), "{nothing}");
     }
 }

@@ -98,7 +98,11 @@ fn disk(cluster: &mut Cluster, node: i32, sizes: &mut HashMap<Place, u64>) -> Re
     let answer: describe_log_dirs::Response<'_> =
         client.call(&describe_log_dirs::Request { topics: None })?;
     if answer.error_code.is_err() {
-        return Err(refused(format!("describe the disk of broker {node}"), answer.error_code, None));
+        return Err(refused(
+            format!("describe the log directories of broker {node}"),
+            answer.error_code,
+            None,
+        ));
     }
     // With several directories a broker has the room of all, and is closed if all are.
     let (mut rooms, mut is_cordoned) = (Some(0), !answer.results.is_empty());

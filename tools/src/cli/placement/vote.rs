@@ -42,7 +42,7 @@ pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> 
         }
         let step = match patiently(cluster, quorum)? {
             Some(quorum) => next_step(cluster, node, &quorum),
-            None => Err(refused("learn who leads the metadata quorum", ErrorCode::LeaderNotAvailable, None)),
+            None => Err(refused("find the active controller", ErrorCode::LeaderNotAvailable, None)),
         };
         match step {
             Ok(true) => {
@@ -73,7 +73,7 @@ fn next_step(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<bool, 
 }
 
 fn add_another(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<(), ClientError> {
-    let what = format!("have another broker vote on the metadata in the place of broker {node}");
+    let what = format!("add a metadata voter to replace broker {node}");
     let next =
         quorum.observers.iter().find(|(other, _)| *other != node && cluster.members.contains_key(other));
     let Some(&(voter_id, voter_directory_id)) = next else {
@@ -96,7 +96,7 @@ fn remove(cluster: &mut Cluster, (voter_id, voter_directory_id): Voter) -> Resul
     let request =
         remove_raft_voter::Request { cluster_id: cluster_id.as_deref(), voter_id, voter_directory_id };
     let answer: remove_raft_voter::Response<'_> = cluster.first().call(&request)?;
-    told(format!("take its vote from broker {voter_id}"), answer.error_code, answer.error_message)
+    told(format!("remove metadata voter {voter_id}"), answer.error_code, answer.error_message)
 }
 
 fn told(

@@ -57,12 +57,11 @@ impl Lines {
         self.held.drain(..begin);
         self.searched = self.held.len();
         if let Err(e) = decoded {
-            let says =
-                format!("line {}: {e}; to send its bytes as they are, add --format bytes", self.number + 1);
+            let says = format!("line {}: {e}; to send the raw bytes, add --format bytes", self.number + 1);
             return Err(Usage::new(says).into());
         }
         if self.held.len() > LINE_BYTES_MAX {
-            bail!("line {} has more than {LINE_BYTES_MAX} bytes", self.number + 1);
+            bail!("line {} exceeds the limit of {LINE_BYTES_MAX} bytes", self.number + 1);
         }
         if is_end && !self.held.is_empty() {
             self.number += 1;
@@ -104,8 +103,8 @@ impl Lines {
         match unmarked_utf16(&self.held[begin..end]) {
             None => Ok(()),
             Some(encoding) => Err(Usage::new(format!(
-                "line 1 looks like {encoding} without a byte-order mark: add --encoding {encoding}, or --format bytes to send \
-                 it as it is"
+                "line 1 looks like {encoding} without a byte-order mark: add --encoding {encoding}, \
+                 or --format bytes to send the raw bytes"
             ))
             .into()),
         }
@@ -117,7 +116,8 @@ impl Lines {
         if self.number > 1 || !inside {
             return Ok(());
         }
-        let says = r"line 1 has \r inside and no \n behind: if its lines end in \r, add -D '\r'; if it is one record, --format bytes";
+        let says = "line 1 contains \\r but the input has no \\n: add -D '\\r' if lines end in \\r, or --format \
+         bytes if the input is one record";
         Err(Usage::new(says).into())
     }
 }

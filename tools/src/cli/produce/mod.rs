@@ -1,13 +1,13 @@
-//! `ringlog produce`: standard input, line by line, into a topic.
+//! `ringlog produce`: reads records from standard input and sends them to a topic.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `lines` | from bytes to lines, in whatever form the text was saved |
-//! | `record` | from a line to a record: key and value, hex, base64, or JSON as `consume -J` prints it |
-//! | `partitions` | which partition a record goes to |
-//! | `sender` | batches to leaders, again where a leader has moved; a record that is refused goes alone |
+//! | `lines` | Decodes the input and splits it into lines |
+//! | `record` | Parses a text, hex, base64 or JSON line into a record |
+//! | `partitioner` | Chooses each record's partition |
+//! | `sender` | Batches records, sends them to the leaders, and retries |
 //!
-//! Invariant: a line that the topic takes arrives whatever stands beside it, and one that it does not take is named.
+//! If the broker rejects a record, its line is reported and the rest of the batch is resent without it.
 
 mod lines;
 mod partitions;
@@ -48,46 +48,47 @@ const REST: Duration = Duration::from_secs(60);
 pub struct ProduceArgs {
     #[command(flatten)]
     brokers: Brokers,
-    /// The topic
+    /// Topic to produce to
     #[arg(long, short, required_unless_present = "bare", conflicts_with = "bare")]
     topic: Option<String>,
     // As rpk has it.
     #[arg(value_name = "TOPIC", hide = true)]
     bare: Option<String>,
-    /// The partition; without it, the key chooses, or batches take turns
+    /// Partition to produce to; -1 ignores the partitions in JSON input [default: by key hash, or round-robin per batch
+    /// for records without a key]
     #[arg(long, short, allow_negative_numbers = true)]
     partition: Option<i32>,
-    /// What the lines are
+    /// Input format
     #[arg(long, short, value_enum, ignore_case = true, default_value = "text")]
     format: Form,
-    /// The encoding of text that has no byte-order mark to tell it, such as windows-1252 or utf-16le [default: as it is]
+    /// Encoding of input without a byte-order mark, such as windows-1252 or utf-16le [default: no conversion]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     encoding: Option<&'static Encoding>,
-    /// What ends a record instead of a line's end: any text, \t \n \0 \xNN
+    /// Record delimiter to use instead of a newline; supports the escapes \t \n \0 \xNN
     #[arg(long, short = 'D', value_name = "DELIMITER")]
     delimiter: Option<Delimiter>,
-    /// The key of every record that has none of its own
+    /// Key for records that have no key in the input
     #[arg(long, short)]
     key: Option<String>,
-    /// What separates key and value in a line: any text, \t \0 \xNN; without it, lines are values
+    /// Delimiter between key and value; supports the escapes \t \0 \xNN. Without it, the whole line is the value
     #[arg(long, short = 'K', value_name = "DELIMITER")]
     key_delimiter: Option<Delimiter>,
-    /// A header of every record, NAME=VALUE or NAME:VALUE; may be repeated
+    /// Header to add to every record, as NAME=VALUE or NAME:VALUE; may be repeated
     #[arg(long, short = 'H', value_name = "NAME=VALUE")]
     header: Vec<String>,
-    /// What to wait for: all, 1 or 0
+    /// Required acknowledgements: all, 1 or 0
     #[arg(long, default_value = "all", value_name = "all|1|0", allow_negative_numbers = true)]
     acks: AcksWord,
-    /// How batches are compressed: none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, short = 'z', default_value = "none", value_name = "CODEC")]
     compression: CodecWord,
-    /// An empty value is null (a tombstone)
+    /// Send empty values as null (tombstones)
     #[arg(long, short = 'Z')]
     null: bool,
-    /// Send all of the input in one transaction of this id: it counts as a whole, or not at all
+    /// Send the whole input in one transaction with this transactional ID
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
-    /// Say where each batch went
+    /// Print the partition and offset of each batch
     #[arg(long, short)]
     verbose: bool,
 }
@@ -102,23 +103,23 @@ impl ProduceArgs {
 /// What the input is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Form {
-    /// Lines as any editor saves them: a byte-order mark, UTF-16 and the \r of Windows are understood
+    /// Lines of text; handles byte-order marks, UTF-16 and Windows line endings
     Text,
-    /// Lines whose bytes are left as they are; only the \n behind them goes
+    /// Raw bytes, split at each newline
     Bytes,
     /// The whole input is one value
     Whole,
-    /// Lines in hexadecimal, as `consume -f hex` prints them
+    /// Hexadecimal lines, as printed by `consume -f hex`
     Hex,
-    /// Lines in base64, as `consume -f base64` prints them
+    /// Base64 lines, as printed by `consume -f base64`
     Base64,
-    /// Objects as `consume -f json` prints them: keys, headers, timestamps and partitions come with them
+    /// JSON objects as printed by `consume -f json`, including key, headers, timestamp and partition
     Json,
 }
 
 fn encoding(label: &str) -> Result<&'static Encoding, String> {
     let found = Encoding::for_label(label.trim().as_bytes());
-    found.ok_or_else(|| format!("{label:?} is no encoding: write utf-16le, windows-1252, shift_jis …"))
+    found.ok_or_else(|| format!("unknown encoding {label:?}; examples: utf-16le, windows-1252, shift_jis"))
 }
 
 /// Runs the command; returns its exit code.
@@ -145,15 +146,15 @@ pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     // A transaction that is not committed is aborted.
     let ended = producer.sender.end_transaction(read.is_ok() && refused == 0);
     if let Err(e) = read {
-        return Err(e.context(format!("{sent} records sent, then")));
+        return Err(e.context(format!("produce failed after {sent} records sent")));
     }
     ended?;
     eprintln!("{sent} records sent");
     producer.reading.tell_if_no_key();
     if refused > 0 {
-        eprintln!("{refused} left out, because the topic does not take them");
+        eprintln!("{refused} records rejected");
         if args.transactional_id.is_some() {
-            eprintln!("so the transaction was aborted: none of the records counts");
+            eprintln!("the transaction was aborted; no records were committed");
         }
         return Ok(FAILED);
     }
@@ -189,7 +190,7 @@ impl Producer<'_> {
                 }
                 continue;
             }
-            let bytes = input.fill_buf().context("standard input")?;
+            let bytes = input.fill_buf().context("cannot read standard input")?;
             if !gathered {
                 since = Instant::now();
             }

@@ -24,7 +24,7 @@ pub(super) fn choose(
         (None, Some(partition), _) if usize::try_from(partition).is_ok_and(|p| p < count) => Ok(partition),
         (None, Some(partition), _) => {
             let none = Usage::no_partition(&topic.name, count, partition);
-            Err(Usage::new(format!("line {}: {none}; -p -1 lets the key choose", record.line)))
+            Err(Usage::new(format!("line {}: {none}; use -p -1 to partition by key", record.line)))
         }
         (_, _, Some(key)) => Ok(((murmur2(key) & 0x7FFF_FFFF) as usize % count) as i32),
         (_, _, None) => Ok((turn % count) as i32),

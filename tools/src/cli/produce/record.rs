@@ -100,7 +100,7 @@ impl<'a> Reading<'a> {
             h.split_once('=').or_else(|| h.split_once(':')).map(|(k, v)| (k.into(), Some(v.into())))
         };
         let headers: Option<Headers> = args.header.iter().map(split).collect();
-        let headers = headers.ok_or_else(|| Usage::new("--header takes NAME=VALUE"))?;
+        let headers = headers.ok_or_else(|| Usage::new("--header must be NAME=VALUE"))?;
         Ok(Reading { args, headers: Rc::new(headers), lines: 0, split: 0, is_told: false })
     }
 
@@ -116,8 +116,8 @@ impl<'a> Reading<'a> {
         if self.args.format == Form::Text && !self.is_told && std::str::from_utf8(line).is_err() {
             // A value may be anything; text in a code page would be read as something else.
             eprintln!(
-                "note: line {number} is not UTF-8, and its bytes are sent as they are: if it is text, say its --encoding, as \
-                 windows-1252; if not, --format bytes"
+                "note: line {number} is not UTF-8 and is sent as raw bytes; for text, set --encoding \
+                 (such as windows-1252); for binary data, use --format bytes"
             );
             self.is_told = true;
         }
@@ -147,16 +147,16 @@ impl<'a> Reading<'a> {
             // Its own line and column are of this one line.
             let reason = reason.split(" at line ").next().unwrap_or_default();
             let way_out = match line.trim_ascii_start().first() {
-                Some(b'[') => "a list is told apart by `jq -c '.[]'`",
-                _ if e.is_eof() => "it takes a whole object a line, as `jq -c` prints them",
-                _ => "it takes what `consume -f json` prints, and a document as a value needs no --format",
+                Some(b'[') => "split an array into one object per line with `jq -c '.[]'`",
+                _ if e.is_eof() => "expected one complete object per line, as printed by `jq -c`",
+                _ => "expected the output of `consume -f json`; omit --format to send JSON as the value",
             };
             Usage::new(format!("{reason}; --format json: {way_out}"))
         })?;
         let value = match (envelope.value, envelope.value_base64) {
             (_, Some(exact)) => Some(from_base64(exact.as_bytes()).map_err(Usage::new)?),
             (Some(value), None) => bytes_of(value),
-            (None, None) => return Err(Usage::new("it has no \"value\"; null is a tombstone").into()),
+            (None, None) => return Err(Usage::new("no \"value\" field; use null for a tombstone").into()),
         };
         let key = match envelope.key_base64 {
             Some(exact) => Some(from_base64(exact.as_bytes()).map_err(Usage::new)?),
@@ -225,7 +225,7 @@ fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
         pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
     bytes
         .filter(|_| rest.is_empty())
-        .ok_or_else(|| "it is not hexadecimal: two digits a byte, and nothing else".to_owned())
+        .ok_or_else(|| "invalid hexadecimal: expected two hex digits per byte".to_owned())
 }
 
 /// Both alphabets, padded or not: no text is in two of them with two meanings.
@@ -236,7 +236,7 @@ fn from_base64(text: &[u8]) -> Result<Vec<u8>, String> {
         .or_else(|e| {
             [STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD].into_iter().find_map(|w| decode(w).ok()).ok_or(e)
         })
-        .map_err(|e| format!("it is not base64 ({e})"))
+        .map_err(|e| format!("invalid base64 ({e})"))
 }
 
 #[cfg(test)]

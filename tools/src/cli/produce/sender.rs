@@ -214,7 +214,10 @@ impl<'a> Sender<'a> {
                 Answer::Taken(offset) => {
                     self.sent += count as u64;
                     if self.args.verbose {
-                        eprintln!("{count} records to {}/{partition} at offset {offset}", self.topic.name);
+                        eprintln!(
+                            "sent {count} records to {}/{partition} at offset {offset}",
+                            self.topic.name
+                        );
                     }
                 }
                 Answer::Refused { code, detail, records: named } => {
@@ -247,16 +250,16 @@ impl<'a> Sender<'a> {
         }
         if matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
             let most = match self.batch_bytes_max {
-                usize::MAX => "a topic's max.message.bytes says how many it takes".to_owned(),
-                most => format!("{topic} takes {most} (max.message.bytes)"),
+                usize::MAX => "see the topic's max.message.bytes".to_owned(),
+                most => format!("the limit of topic {topic} is {most} (max.message.bytes)"),
             };
-            eprintln!("line {line} has about {} bytes: {most}", record.bytes());
+            eprintln!("line {line} is too large (about {} bytes): {most}", record.bytes());
         } else {
             let detail = detail.map(|detail| format!(" ({detail})")).unwrap_or_default();
-            eprintln!("line {line}: {topic} says {}{detail}", code.name());
+            eprintln!("line {line}: rejected by topic {topic}: {}{detail}", code.name());
         }
         if self.refused == NAMED_MAX {
-            eprintln!("further lines that are refused are only counted");
+            eprintln!("further rejected lines are counted but not listed");
         }
     }
 
@@ -298,7 +301,7 @@ impl<'a> Sender<'a> {
                 return Err(error.into());
             }
             if !is_told {
-                eprintln!("{error}; trying again");
+                eprintln!("{error}; retrying");
                 is_told = true;
             }
             self.cluster.forget(leader);
@@ -359,7 +362,7 @@ impl<'a> Sender<'a> {
         let answer: produce::Response<'_> = client.call(&request)?;
         let result = answer.responses.iter().next().and_then(|t| t.partition_responses.iter().next());
         let Some(result) = result else {
-            let detail = "it answered without a partition".to_owned();
+            let detail = "the response contains no partition result".to_owned();
             return Err(refused(what(), ErrorCode::UnknownServerError, Some(detail)));
         };
         let detail = result.error_message.map(std::borrow::Cow::into_owned);
@@ -388,11 +391,11 @@ impl<'a> Sender<'a> {
 /// Takes over a transactional id: what was left open under it is aborted.
 fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<Identity> {
     if args.acks.0 != Acks::All {
-        return Err(Usage::new("--transactional-id takes --acks all").into());
+        return Err(Usage::new("--transactional-id requires --acks all").into());
     }
     let versions = cluster.first().versions().of(ApiKey::Produce);
     if versions.is_none_or(|version| version < PRODUCE_THAT_ADDS) {
-        return Err(Usage::new("--transactional-id takes a broker that knows KIP-890, as Kafka 4.0").into());
+        return Err(Usage::new("--transactional-id requires a broker with KIP-890, such as Kafka 4.0").into());
     }
     let node = cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
     let (code, (producer, epoch)) = until_ready(|| {
@@ -408,7 +411,7 @@ fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<
         Ok((code, (answer.producer_id, answer.producer_epoch)))
     })?;
     if code.is_err() {
-        return Err(refused(format!("begin a transaction of {id}"), code, None).into());
+        return Err(refused(format!("initialize transactional ID {id}"), code, None).into());
     }
     Ok(Identity { id: ProducerId(producer), epoch: ProducerEpoch(epoch), next: HashMap::new() })
 }

@@ -29,28 +29,30 @@ const TIMEOUT_MS: i32 = 30_000;
 pub(super) struct AlterArgs {
     #[command(flatten)]
     topics: Topics,
-    /// Partitions in all, more than there are; keys go to other partitions from then on
+    /// Increase the partition count to this total; this changes which partition a key maps to
     #[arg(long, short, group = "what", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Replicas of each partition, more or fewer than there are; they are copied while clients work
+    /// Change the replication factor; new replicas are copied in the background
     #[arg(long, short, group = "what", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
-    /// A setting: NAME=VALUE, or NAME+=WORD and NAME-=WORD for lists; may be repeated
+    /// Topic setting to change; for a list setting, NAME+=ITEM appends an item and NAME-=ITEM removes one; may be
+    /// repeated
     #[arg(long, short, group = "what", value_name = "NAME=VALUE")]
     config: Vec<Change>,
-    /// A setting that goes back to its default; may be repeated
+    /// Topic setting to reset to its default; may be repeated
     #[arg(long, group = "what", value_name = "NAME")]
     delete_config: Vec<String>,
-    /// Records to delete: below OFFSET (of the only partition), below PARTITION:OFFSET, `end` for all, @TIME for older ones; may be repeated
+    /// Delete the records before this position: OFFSET (single-partition topics only), PARTITION:OFFSET, @TIME, or
+    /// `end` for all records; may be repeated
     #[arg(long, group = "what", value_name = "WHERE")]
     delete_records_before: Vec<Before>,
-    /// Check and show, change nothing
+    /// Validate and show the changes without applying them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before records are deleted
+    /// Do not ask for confirmation before deleting records
     #[arg(long, short)]
     yes: bool,
-    /// Leave out topics that are not there
+    /// Skip topics that do not exist
     #[arg(long)]
     if_exists: bool,
 }
@@ -95,7 +97,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: Look) -> anyhow
     let cuts = cuts(cluster, args, &topics)?;
     if !cuts.is_empty() && !args.dry_run && !args.yes {
         confirm(&format!(
-            "delete {} records of {}",
+            "delete {} records from {}",
             cuts.iter().map(|c| c.records()).sum::<i64>(),
             names.join(", ")
         ))?;
@@ -127,7 +129,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: Look) -> anyhow
     let starts = if args.dry_run { Vec::new() } else { delete(cluster, &topics, &cuts)? };
     show(args, &topics, &cuts, &starts, &moved, look);
     if !moved.is_empty() && !args.dry_run {
-        eprintln!("replicas are on their way: ringlog partition describe shows them");
+        eprintln!("reassignment started; follow its progress with `ringlog partition describe`");
     }
     if args.dry_run {
         eprintln!("dry run: nothing was changed");
@@ -168,7 +170,7 @@ fn cuts(cluster: &mut Cluster, args: &AlterArgs, topics: &[TopicInfo]) -> anyhow
             let count = topic.partitions.len();
             match before {
                 Before::Offset(_) if count > 1 => {
-                    let says = format!("{} has {count} partitions: write PARTITION:OFFSET", topic.name);
+                    let says = format!("{} has {count} partitions: use PARTITION:OFFSET", topic.name);
                     return Err(Usage::new(says).into());
                 }
                 Before::At(partition, _) if topic.partitions.iter().all(|p| p.index != *partition) => {
@@ -187,8 +189,10 @@ fn cuts(cluster: &mut Cluster, args: &AlterArgs, topics: &[TopicInfo]) -> anyhow
                 };
                 if below > end {
                     let code = ErrorCode::OffsetOutOfRange;
-                    let what =
-                        format!("delete records of {}/{} below {below}, it ends at {end}", place.0, place.1);
+                    let what = format!(
+                        "delete records of {}/{} before offset {below} (end offset {end})",
+                        place.0, place.1
+                    );
                     return Err(refused(what, code, None).into());
                 }
                 // Said twice, the later start holds.
@@ -208,7 +212,7 @@ fn add_partitions(cluster: &mut Cluster, topic: &str, count: i32, dry_run: bool)
     match answer.results.into_iter().next() {
         Some(r) if r.error_code.is_err() => {
             let detail = r.error_message.map(std::borrow::Cow::into_owned);
-            Err(refused(format!("give topic {topic} {count} partitions"), r.error_code, detail).into())
+            Err(refused(format!("increase topic {topic} to {count} partitions"), r.error_code, detail).into())
         }
         _ => Ok(()),
     }

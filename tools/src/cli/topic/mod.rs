@@ -1,4 +1,9 @@
-//! `ringlog topic`: create, list, describe, offsets, alter, delete.
+//! `ringlog topic`: topic administration. This file implements `create`, `list` and `delete`.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `describe`, `offsets`, `alter` | The subcommands of the same names |
+//! | `replicas` | Chooses the replicas to add or remove when the replication factor changes |
 
 mod alter;
 mod describe;
@@ -34,30 +39,30 @@ pub struct TopicArgs {
 #[derive(Subcommand, Clone, Debug)]
 enum TopicCommand {
     /// Create topics
-    #[command(mut_arg("names", |names| names.help("Names: letters, digits, '.', '_' and '-'")))]
+    #[command(mut_arg("names", |names| names.help("Topic names: letters, digits, '.', '_' and '-'")))]
     Create {
         #[command(flatten)]
         topics: Topics,
-        /// Partitions; -1 leaves it to the broker
+        /// Number of partitions; -1 uses the broker's default
         #[arg(long, short, default_value = "-1", allow_negative_numbers = true)]
         partitions: i32,
-        /// Replicas of each partition; -1 leaves it to the broker
+        /// Number of replicas per partition; -1 uses the broker's default
         #[arg(long, short, alias = "replicas", default_value = "-1", allow_negative_numbers = true)]
         replication_factor: i16,
-        /// A setting of the topic under Kafka's name, such as retention.ms=3600000; may be repeated
+        /// Topic setting, such as retention.ms=3600000; may be repeated
         #[arg(long, short, value_name = "NAME=VALUE")]
         config: Vec<Pair>,
-        /// A topic that is there already is as good as created; its partitions and settings stay as they are
+        /// Skip topics that already exist, leaving them unchanged
         #[arg(long)]
         if_not_exists: bool,
     },
     /// List topics
     #[command(visible_alias = "ls")]
     List {
-        /// Only these: NAME, NAME* or ^REGEX
+        /// Topics to list: NAME, NAME* or ^REGEX [default: all]
         #[arg(value_name = "TOPICS", value_delimiter = ',')]
         topics: Vec<Pattern>,
-        /// What each takes on disk, too, all replicas together
+        /// Include each topic's size on disk, summed over all replicas
         #[arg(long)]
         size: bool,
     },
@@ -65,23 +70,23 @@ enum TopicCommand {
     Describe {
         #[command(flatten)]
         topics: Topics,
-        /// Leave out topics that are not there
+        /// Skip topics that do not exist
         #[arg(long)]
         if_exists: bool,
     },
-    /// Show each partition's offset at its end, its start, or a time
+    /// Show each partition's latest offset, earliest offset, or offset at a given time
     Offsets(offsets::OffsetsArgs),
-    /// Add partitions, change settings or the number of replicas, delete old records
+    /// Add partitions, change settings or the replication factor, or delete old records
     Alter(alter::AlterArgs),
     /// Delete topics and their data
     #[command(visible_alias = "rm")]
     Delete {
         #[command(flatten)]
         topics: Topics,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
-        /// A topic that is not there is as good as deleted
+        /// Skip topics that do not exist
         #[arg(long)]
         if_exists: bool,
     },
@@ -100,7 +105,7 @@ pub fn run(args: &TopicArgs) -> anyhow::Result<()> {
                     Err(ClientError::Refused { code: ErrorCode::TopicAlreadyExists, .. })
                         if *if_not_exists =>
                     {
-                        eprintln!("{topic} exists");
+                        eprintln!("{topic} already exists");
                         continue;
                     }
                     done => done?,

@@ -17,7 +17,8 @@ use crate::cli::table::table;
 pub(super) struct OffsetsArgs {
     #[command(flatten)]
     topics: Topics,
-    /// end, start, newest (the record with the largest timestamp), a TIME, or -1h: the first record from then on
+    /// Offset to look up: end, start, newest (the record with the largest timestamp), or the first record at or after a
+    /// time such as 2026-11-22T07:12:30 or -1h
     #[arg(
         long,
         visible_alias = "time",

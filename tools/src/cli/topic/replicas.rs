@@ -19,7 +19,10 @@ pub(super) fn plan(
     factor: usize,
 ) -> anyhow::Result<Plan> {
     if factor > nodes.len() {
-        anyhow::bail!("{factor} replicas need as many brokers, and {} are there", nodes.len());
+        anyhow::bail!(
+            "replication factor {factor} exceeds the number of available brokers ({})",
+            nodes.len()
+        );
     }
     let mut held: BTreeMap<i32, usize> = nodes.iter().map(|node| (*node, 0)).collect();
     for node in there.iter().flat_map(|topic| &topic.partitions).flat_map(|p| &p.replicas) {

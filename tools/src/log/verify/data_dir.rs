@@ -142,7 +142,7 @@ pub(in crate::log) fn image<W: Write>(
             }
         };
         if let Verdict::Damaged { at, .. } = scan.verdict {
-            report.damage(out, &file, Some(at), "acknowledged metadata does not verify")?;
+            report.damage(out, &file, Some(at), "acknowledged metadata is corrupt")?;
         }
         // A later file may replace what an earlier one ends with.
         if let Err(error) = storage::join(&mut entries, scan.entries) {
@@ -155,7 +155,8 @@ pub(in crate::log) fn image<W: Write>(
             continue;
         }
         if entry.position.index != index + 1 {
-            let what = format!("the log goes on with entry {} after {index}", entry.position.index);
+            let what =
+                format!("gap in the metadata log: entry {} follows entry {index}", entry.position.index);
             report.damage(out, &file, None, &what)?;
         }
         index = entry.position.index;
@@ -212,18 +213,18 @@ fn overlay<W: Write>(
             RecoveryError::JournalGap { core, included: end, first } => {
                 included.up_to = first - 1;
                 let what = format!(
-                    "the journal begins with frame {first}, and the newest whole checkpoint ends with {end}: a start \
-                     refuses, as what lies between is missing"
+                    "the journal begins with frame {first}, but the newest valid checkpoint ends at \
+                     frame {end}: the frames in between are missing"
                 );
                 (FileName::core_dir(core), None, what)
             }
             RecoveryError::JournalHeader(file) => {
                 disk.leave_out(file.clone());
-                (file, Some(0), "neither the header nor the first frame verifies".to_owned())
+                (file, Some(0), "the journal header and first frame are both corrupt".to_owned())
             }
             RecoveryError::Newer(file) => {
                 disk.leave_out(file.clone());
-                (file, Some(0), "a journal of a later format".to_owned())
+                (file, Some(0), "the journal has an unsupported newer format".to_owned())
             }
             other => return Err(other.into()),
         };
@@ -255,7 +256,7 @@ async fn replay<W: Write>(
                 }
             }
             ReadFrame::Damaged { file, position, .. } => {
-                let what = "a frame that was durable does not verify";
+                let what = "a flushed journal frame is corrupt";
                 report.damage(out, &disk.path(&file).display().to_string(), Some(position), what)?;
             }
             // Those of relaxed topics that nothing had promised are no damage.
@@ -266,11 +267,11 @@ async fn replay<W: Write>(
     let end = reader.end();
     for file in &end.headers_damaged {
         let file = disk.path(file).display().to_string();
-        let what = "the header does not verify: the first frame stands in for it";
-        out.line("torn", "Damaged header", &[("file", file.into()), ("what", what.into())])?;
+        let what = "the journal header is corrupt: recovery uses the first frame instead";
+        out.line("torn", "Corrupt header", &[("file", file.into()), ("what", what.into())])?;
     }
     if end.torn || end.begun {
-        let what = "ends in frames that were never flushed: they are void";
+        let what = "the journal ends with frames that were never flushed: recovery discards them";
         out.line("torn", "Journal", &[("core", core.into()), ("what", what.into())])?;
     }
     Ok(())
@@ -298,11 +299,11 @@ async fn holds<W: Write>(
     let file = FileName::partition_dir(place.key).join(SegmentFile::Log.name(place.segment));
     let file = disk.path(&file).display().to_string();
     if proven {
-        report.damage(out, &file, Some(extent.at), "the blocks of an extent do not verify")?;
+        report.damage(out, &file, Some(extent.at), "the blocks of an extent are corrupt")?;
         return Ok(true);
     }
     known.ended = true;
-    let what = "an extent that was never flushed: the partition ends before it";
+    let what = "an extent was never flushed: recovery truncates the partition before it";
     out.line(
         "torn",
         "Segment",
@@ -325,7 +326,10 @@ fn hear_of_end<W: Write>(
     };
     if known.head.end() < end {
         known.broken = true;
-        let what = format!("it ends at offset {}, and the journal had it up to {end}", known.head.end());
+        let what = format!(
+            "records are missing: the log ends at offset {}, but the journal recorded {end}",
+            known.head.end()
+        );
         report.damage(out, &key.to_string(), None, &what)?;
     }
     Ok(())
@@ -359,7 +363,12 @@ fn apply<W: Write>(
                 report.damage(out, &place.key.to_string(), None, &error.to_string())?;
             }
         },
-        _ => report.damage(out, &place.key.to_string(), None, "an entry that names no place")?,
+        _ => report.damage(
+            out,
+            &place.key.to_string(),
+            None,
+            "a journal entry has an invalid batch header or position",
+        )?,
     }
     Ok(())
 }
@@ -373,7 +382,7 @@ fn verify_partition<W: Write>(
     report.partitions += 1;
     let state = &known.state;
     if state.fenced {
-        let what = "fenced: recovery found that it could not be continued";
+        let what = "the partition is quarantined because its log could not be fully recovered";
         report.damage(out, &state.key.to_string(), None, what)?;
     }
     let dir = root.join(FileName::partition_dir(state.key).as_str());

@@ -1,10 +1,15 @@
-//! `ringlog log verify`: does every byte that should be there hold?
+//! `ringlog log verify`: checks stored data for corruption without modifying it.
 //!
-//! A data directory is checked as recovery would read it: the newest checkpoint of each core, the
-//! journal laid over it in memory, the segments as far as those vouch for them.
+//! A data directory is read as recovery would read it: each core's newest valid checkpoint is loaded, the journal is
+//! replayed in memory, and the segments are verified up to their recorded sizes. A single partition directory, from
+//! Ringlog or Kafka, has no checkpoint, so each `.log` file and its indexes are verified in full.
 //!
-//! A partition's directory of any Kafka is checked as it lies: every whole `.log` file, and the
-//! indexes beside it. Nothing is repaired and nothing is written.
+//! | File | Purpose |
+//! |---|---|
+//! | `data_dir` | Verifies the metadata, checkpoints and journals, and then each partition |
+//! | `partition` | Verifies one partition's segments, indexes and auxiliary files |
+//! | `swap` | Accounts for a compaction that a crash interrupted |
+//! | `report` | Counts what was checked and how much of it is corrupt |
 
 pub(super) mod data_dir;
 mod partition;

@@ -75,13 +75,13 @@ impl Expected {
     fn misplaced(&self, header: &BatchHeader, due: Offset) -> Option<String> {
         let epochs = self.epochs.as_ref()?;
         if !self.gaps && header.base_offset() != due {
-            return Some(format!("the batch at offset {} stands where {due} is due", header.base_offset()));
+            return Some(format!("the batch has base offset {}, expected {due}", header.base_offset()));
         }
         let epoch = epochs.epoch_of(header.base_offset())?;
         let other = header.leader_epoch();
         (epoch != other).then(|| {
             let base = header.base_offset();
-            format!("the batch at offset {base} is of leader epoch {}, not {}", other.0, epoch.0)
+            format!("the batch at offset {base} has leader epoch {}, expected {}", other.0, epoch.0)
         })
     }
 }
@@ -141,7 +141,7 @@ pub(super) fn verify_segment<W: Write>(
     let path = expected.path(dir, SegmentFile::Log);
     let file = path.display().to_string();
     let Some((source, end)) = open(&path, expected)? else {
-        report.damage(out, &file, None, "the file is missing or shorter than what is vouched for")?;
+        report.damage(out, &file, None, "the file is missing or shorter than its recorded size")?;
         return Ok(());
     };
     let mut batches = Batches::new(source, end, expected.base);
@@ -164,7 +164,8 @@ pub(super) fn verify_segment<W: Write>(
                 }
                 // Outside the checksum, like the base offset: where nothing else is known, its order is judged.
                 if expected.epochs.is_none() && header.leader_epoch() < epoch {
-                    let what = format!("leader epoch {} after {}", header.leader_epoch().0, epoch.0);
+                    let what =
+                        format!("leader epoch decreases to {} from {}", header.leader_epoch().0, epoch.0);
                     report.damage(out, &file, Some(batch.position), &what)?;
                 }
                 epoch = header.leader_epoch();
@@ -186,7 +187,7 @@ pub(super) fn verify_segment<W: Write>(
         && batches.next_offset() != end
         && !(expected.closed && batches.next_offset() < end)
     {
-        let what = format!("ends at offset {}, not {end}", batches.next_offset());
+        let what = format!("the segment ends at offset {}, expected {end}", batches.next_offset());
         report.damage(out, &file, Some(batches.position()), &what)?;
     }
     let (base, offsets, times) = (expected.base, &expected.offsets, &expected.times);
@@ -234,7 +235,7 @@ fn verify_index<E: Entry, W: Write>(
     out: &mut Lines<W>,
 ) -> anyhow::Result<()> {
     let Some(bytes) = index_bytes::<E>(path, overlay)? else {
-        let what = "the index is missing or shorter than what is vouched for";
+        let what = "the index is missing or shorter than its recorded size";
         report.damage(out, &path.display().to_string(), None, what)?;
         return Ok(());
     };

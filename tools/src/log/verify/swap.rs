@@ -29,15 +29,16 @@ pub(super) fn swap<W: Write>(
     let swap = match Swap::decode(&read_small(&path)?) {
         Ok(swap) => swap,
         Err(error) => {
-            let what = format!("{error}: a start keeps it aside, and the segments count as they stand");
+            let what =
+                format!("{error}: the next start quarantines this file and uses the existing segments");
             return Ok(report.damage(out, &path.display().to_string(), Some(error.at as u64), &what)?);
         }
     };
     let what = match (known.get_mut(&swap.key), &swap.segment) {
-        (None, _) => "the topic is gone: the next start removes what is left".to_owned(),
+        (None, _) => "the topic was deleted: the next start removes the leftover files".to_owned(),
         (Some(_), None) => format!(
-            "compaction was writing the segments {} to {} anew: they count as they are, and the next start removes \
-             what it had written",
+            "compaction of offsets {} to {} was interrupted: the old segments remain valid, and the \
+             next start removes the partial output",
             swap.base,
             swap.end.plus(-1)
         ),
@@ -50,17 +51,18 @@ pub(super) fn swap<W: Write>(
                 let (from, to) = (swap.base, swap.end.plus(-1));
                 if waits {
                     format!(
-                        "compaction was about to put a new segment in the place of offsets {from} to {to}: the new \
-                         one counts, and the next start finishes it"
+                        "compaction was about to replace offsets {from} to {to}: the new segment is \
+                         complete, and the next start finishes the swap"
                     )
                 } else {
                     format!(
-                        "compaction has put a new segment in the place of offsets {from} to {to}: the next start \
-                         removes what is left of the old ones"
+                        "compaction has replaced offsets {from} to {to}: the next start removes the \
+                         old segments"
                     )
                 }
             } else {
-                "retention took the segments that compaction was at: the next start removes what is left"
+                "retention deleted the segments being compacted: the next start removes the leftover \
+                 files"
                     .to_owned()
             }
         }

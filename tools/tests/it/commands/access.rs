@@ -76,7 +76,7 @@ fn entries_allow_and_deny_and_only_those_that_are_named_go() {
         ("acl create --allow-principal a --operation read", "--topic"),
         ("acl create --allow-principal a --topic t", "--operation"),
         ("acl create --deny-principal a --topic t* --operation read", "--pattern prefixed"),
-        ("acl delete --yes", "name a principal"),
+        ("acl delete --yes", "specify a principal"),
         ("acl delete --principal alice", "--yes"),
     ] {
         secured.admin_hears(line, 2, says);
@@ -94,7 +94,7 @@ fn quotas_are_set_listed_and_deleted() {
     let hers = json!({"entity": {"user": "alice"}, "values": {"producer_byte_rate": 1_048_576.0, "request_percentage": 12.5}});
     assert_eq!(secured.admin("quota list --any user --strict")["quotas"], json!([hers]));
     secured.admin_hears("quota list", 0, "user=alice client-id=<default>");
-    secured.admin_hears("quota set producer_byte_rate=1", 2, "whose");
+    secured.admin_hears("quota set producer_byte_rate=1", 2, "specify a quota entity");
     secured.admin_hears("quota set --user alice speed=1", 1, "INVALID_REQUEST");
     secured.admin("quota delete --user alice");
     let left =

@@ -45,7 +45,7 @@ fn what_is_old_by_a_jump_stays_until_an_operator_accepts_the_clock() {
     let set = ["admin.listen=127.0.0.1:0", "log.retention.check.interval.ms=50"];
     let mut world = World::with("0", &set);
     assert_eq!(judged(&world)["held"], false);
-    assert!(clock(&world, &[]).out.starts_with("The wall clock is believed: "));
+    assert!(clock(&world, &[]).out.starts_with("The wall clock is trusted: "));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64;
     let mut client = world.broker.client();
     client.create_topic("events", 1, &[("retention.ms", "-1")]);

@@ -49,7 +49,7 @@ fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
     until("they are missed", || told()["under_replicated"].as_array().map(Vec::len) == Some(3));
     let status = worlds[0].run(&["cluster", "status"]);
     assert_eq!(status.code, Some(5), "{}", status.err);
-    assert!(status.out.contains("3 with fewer in-sync replicas than replicas"), "{}", status.out);
+    assert!(status.out.contains("3 under-replicated"), "{}", status.out);
     let told = told();
     assert_eq!((&told["out_of_reach"], &told["is_well"]), (&serde_json::json!([3]), &false.into()), "{told}");
     let one = &told["unwell_partitions"][0];
@@ -154,7 +154,7 @@ fn patterns_stand_for_the_names_that_are_there() {
     );
     world.refused(&["topic", "delete", "tmp-*"], 2, "--yes");
     assert_eq!(world.ok(&["topic", "delete", "tmp-*", "--yes"]), "deleted tmp-1\ndeleted tmp-2\n");
-    world.refused(&["topic", "delete", "tmp-*", "--yes"], 1, "no topic is like tmp-*");
+    world.refused(&["topic", "delete", "tmp-*", "--yes"], 1, "no topic matches tmp-*");
 }
 
 #[test]

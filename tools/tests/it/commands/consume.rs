@@ -11,7 +11,7 @@ fn an_offset_counts_in_each_partition_and_none_keeps_the_others_from_being_read(
     world.topic("orders", &[3, 7]);
     let said = world.run(&["consume", "-t", "orders", "-o", "5", "-e", "-f", "%p/%o\\n"]);
     assert_eq!((said.code, said.out.as_str()), (Some(0), "1/5\n1/6\n"), "{}", said.err);
-    assert!(said.err.contains("orders/0 has offsets 0 to 3: begins at 3"), "{}", said.err);
+    assert!(said.err.contains("out of range for orders/0 (0 to 3); starting at 3"), "{}", said.err);
     let said = world.run(&["consume", "-t", "orders", "-p", "1", "-o", "5", "-e", "-f", "%p/%o\\n"]);
     assert_eq!((said.out.as_str(), said.err.as_str()), ("1/5\n1/6\n", ""));
 }
@@ -105,7 +105,7 @@ fn a_number_of_seconds_is_a_time_of_today() {
     let now = server::runtime::clock::now().wall.0 / 1000;
     let read = |from: i64| world.ok(&["consume", "-t", "orders", "-e", "-o", &format!("@{from}")]);
     assert_eq!((read(now - 100).as_str(), read(now + 100).as_str()), ("now\n", ""));
-    world.refused(&["consume", "-t", "orders", "-e", "-o", "@946684800"], 2, "is not clear");
+    world.refused(&["consume", "-t", "orders", "-e", "-o", "@946684800"], 2, "is ambiguous");
     let said = world.run(&["consume", "-t", "orders", "-e", "-o", "@3000"]);
     assert!(said.err.contains("1 January 1970, 00:00:03"), "{}", said.err);
 }
@@ -127,7 +127,7 @@ fn several_topics_and_a_pattern_are_read_by_one_consumer() {
     assert_eq!(read(&["-t", "^(orders|returns)", "-g", "all"]), "orders.eu orders.us returns");
     let group = world.json(&["group", "describe", "all"]);
     assert_eq!(group["groups"][0]["partitions"].as_array().map(Vec::len), Some(3));
-    world.refused(&["consume", "-e", "-t", "nothing*"], 1, "no topic is like nothing*");
+    world.refused(&["consume", "-e", "-t", "nothing*"], 1, "no topic matches nothing*");
     world.refused(
         &["consume", "-e", "-t", "orders*,none"],
         1,

@@ -53,7 +53,7 @@ fn a_delimiter_is_typed_as_it_is_read() {
     );
     let said = world.feed(&["produce", "-t", "tab", "-K", ";"], b"k:v\n");
     assert!(said.err.contains("no line has the key delimiter"), "{}", said.err);
-    world.refused(&["produce", "-t", "tab", "-K", r"\q"], 2, r"known are \t");
+    world.refused(&["produce", "-t", "tab", "-K", r"\q"], 2, r"supported escapes are \t");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn lines_that_fit_arrive_whatever_stands_beside_them() {
     {
         let said = world.feed(&[&["produce", "-t", "long"], options].concat(), input.as_bytes());
         assert_eq!((said.code, sizes("long").as_str()), (code, arrived), "{}", said.err);
-        assert_eq!(said.err.contains("line 2 has about 1200"), code == Some(1), "{}", said.err);
+        assert_eq!(said.err.contains("line 2 is too large (about 1200"), code == Some(1), "{}", said.err);
     }
 
     world.ok(&["topic", "create", "small", "-p", "1", "-c", "max.message.bytes=1000"]);
@@ -108,7 +108,12 @@ fn a_line_that_the_topic_refuses_goes_alone() {
     world.ok(&["topic", "create", "table", "-p", "1", "-c", "cleanup.policy=compact"]);
     let said = world.feed(&["produce", "-t", "table", "-K", ":"], b"k1:v1\nno key\nk2:v2\nnone\nk3:v3\n");
     assert_eq!(said.code, Some(1), "{}", said.err);
-    for part in ["line 2: table says INVALID_RECORD", "line 4: ", "3 records sent", "2 left out"] {
+    for part in [
+        "line 2: rejected by topic table: INVALID_RECORD",
+        "line 4: ",
+        "3 records sent",
+        "2 records rejected",
+    ] {
         assert!(said.err.contains(part), "{part} is not in {}", said.err);
     }
     assert_eq!(world.ok(&["consume", "-t", "table", "-e", "-f", "%k "]), "k1 k2 k3 ");
@@ -162,5 +167,5 @@ fn a_producer_finds_its_leader_again_and_sends_nothing_twice() {
     world.until_printed(&read, "one\ntwo\n");
     let said = producer.finish();
     assert_eq!(said.code, Some(0), "{}", said.err);
-    assert!(said.err.contains("trying again") && said.err.contains("2 records sent"), "{}", said.err);
+    assert!(said.err.contains("retrying") && said.err.contains("2 records sent"), "{}", said.err);
 }

@@ -64,7 +64,7 @@ fn a_reset_leads_to_each_place_that_kafkas_tool_knows() {
 fn an_offset_that_a_partition_does_not_have_becomes_the_nearest() {
     let world = world();
     let said = world.run(&["group", "reset-offsets", "pay", "-t", "orders", "--to-offset", "4", "--execute"]);
-    assert!(said.err.contains("orders:1 has offsets 0 to 3: 4 becomes 3"), "{}", said.err);
+    assert!(said.err.contains("offset 4 is out of range for orders:1 (0 to 3); using 3"), "{}", said.err);
     assert_eq!(stands(&world), [4, 3]);
 }
 
@@ -74,7 +74,7 @@ fn a_reset_of_some_partitions_leaves_the_others() {
     assert_eq!(plan(&world, &["-t", "orders:1", "--to-latest", "--execute"]), [3]);
     assert_eq!(stands(&world), [2, 3]);
     assert_eq!(plan(&world, &["-t", "ord*:1", "--to-latest"]), [3]);
-    world.refused(&["group", "reset-offsets", "pay", "-t", "no*", "--to-latest"], 1, "no topic is like no*");
+    world.refused(&["group", "reset-offsets", "pay", "-t", "no*", "--to-latest"], 1, "no topic matches no*");
     world.refused(
         &["group", "reset-offsets", "pay", "-t", "orders:0,2", "--to-latest"],
         2,
@@ -103,7 +103,7 @@ fn an_exported_plan_is_read_from_its_file() {
     world.refused(
         &["group", "reset-offsets", "pay", "--from-file", file],
         2,
-        ":1: a line is topic,partition,offset",
+        ":1: expected topic,partition,offset",
     );
 }
 
@@ -125,7 +125,11 @@ fn a_group_that_was_never_there_is_given_offsets_but_not_shifted() {
     let world = world();
     let args = ["group", "reset-offsets", "new", "-t", "orders"];
     world.refused(&[&args[..], &["--shift-by", "1"]].concat(), 1, "has no committed offset to shift from");
-    world.refused(&["group", "reset-offsets", "new", "--all-topics", "--to-latest"], 1, "committed nothing");
+    world.refused(
+        &["group", "reset-offsets", "new", "--all-topics", "--to-latest"],
+        1,
+        "has no committed offsets",
+    );
     world.ok(&[&args[..], &["--to-latest", "--execute"]].concat());
     assert!(world.ok(&["group", "list"]).contains("new"));
 }
@@ -151,5 +155,5 @@ fn a_file_says_which_partitions_alone() {
     let file = file.to_str().expect("text");
     let reset = ["group", "reset-offsets", "pay", "--from-file", file, "--execute"];
     world.refused(&[&reset[..], &["--topic", "orders:0"]].concat(), 2, "cannot be used with");
-    world.refused(&reset, 2, "names no partition");
+    world.refused(&reset, 2, "contains no offsets");
 }

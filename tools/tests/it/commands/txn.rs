@@ -22,7 +22,7 @@ fn an_input_counts_as_a_whole_or_not_at_all() {
     assert_eq!(committed(&world), "one two ");
     // A compacted topic takes no record without a key.
     let said = world.feed(&produce, b"k3:three\nfour\n");
-    assert!(said.code != Some(0) && said.err.contains("none of the records counts"), "{}", said.err);
+    assert!(said.code != Some(0) && said.err.contains("no records were committed"), "{}", said.err);
     assert_eq!(committed(&world), "one two ");
     let said = world.feed(&produce, b"k5:five\n");
     assert_eq!(said.code, Some(0), "{}", said.err);
@@ -97,6 +97,6 @@ fn who_asks_for_what_is_not_there_is_told() {
     world.refused(&["txn", "describe", "none"], 1, "TRANSACTIONAL_ID_NOT_FOUND");
     world.refused(&["txn", "abort", "none", "--yes"], 1, "TRANSACTIONAL_ID_NOT_FOUND");
     assert_eq!(world.json(&["txn", "list"])["transactions"].as_array().map(Vec::len), Some(0));
-    world.refused(&["txn", "list", "--state", "Asleep"], 2, "is no state of a transaction");
+    world.refused(&["txn", "list", "--state", "Asleep"], 2, "unknown transaction state");
     world.refused(&["txn", "abort", "--yes"], 2, "<ID>");
 }

@@ -63,7 +63,7 @@ fn a_segment_says_what_is_wrong_where() {
     for (name, change_it, words) in [
         ("rot", flip, "the batch at offset 4 fails its checksum"),
         ("zeroes", zero, "zeroes where a batch should be"),
-        ("an older leader", epoch, "the batch at offset 4 is of leader epoch 7, not 0"),
+        ("an older leader", epoch, "the batch at offset 4 has leader epoch 7, expected 0"),
         ("magic", magic, "not a batch of magic 2"),
     ] {
         let dir = data_dir(1, true);
@@ -83,12 +83,12 @@ fn a_segment_says_what_is_wrong_where() {
     });
     let damages = lines(dir.path(), "damage");
     let what = damages[0]["what"].as_str().expect("a sentence");
-    assert!(what.contains("the batch at offset 5 stands where 4 is due"), "{damages:?}");
+    assert!(what.contains("the batch has base offset 5, expected 4"), "{damages:?}");
     assert_eq!(damages[0]["position"].as_u64(), Some(found[4] as u64));
     let dir = data_dir(1, true);
     let file = partition(dir.path(), LOG);
     fs::remove_file(&file).expect("there");
-    told(dir.path(), &file, None, "the file is missing or shorter than what is vouched for");
+    told(dir.path(), &file, None, "the file is missing or shorter than its recorded size");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_checkpoint_says_why_it_does_not_count() {
         let line = torn.iter().find(|line| line["file"] == file.display().to_string()).expect("a line");
         assert_eq!(line["position"], position, "{line}");
         let what = line["what"].as_str().expect("a sentence");
-        assert!(what.contains(words) && what.contains("the other one counts"), "{line}");
+        assert!(what.contains(words) && what.contains("recovery uses the other checkpoint"), "{line}");
     }
     let dir = data_dir(1, true);
     for slot in 0..2 {
@@ -175,7 +175,7 @@ fn a_journal_says_what_a_start_would() {
     }
     let torn = lines(dir.path(), "torn");
     assert!(
-        torn.iter().any(|l| l["what"].as_str().expect("text").contains("the first frame stands in")),
+        torn.iter().any(|l| l["what"].as_str().expect("text").contains("uses the first frame")),
         "{torn:?}"
     );
     assert_eq!(crate::data_dir::verify(dir.path()), (0, crate::data_dir::verify(dir.path()).1));
@@ -186,7 +186,7 @@ fn a_journal_says_what_a_start_would() {
     let damages = lines(dir.path(), "damage");
     let line = damages.iter().find(|line| line["file"] == file.display().to_string()).expect("a line");
     assert_eq!(line["position"], 0);
-    assert!(line["what"].as_str().expect("text").contains("neither the header nor the first frame verifies"));
+    assert!(line["what"].as_str().expect("text").contains("header and first frame are both corrupt"));
 }
 
 /// A header of zeros is that of a file which was prepared and never used, and so these frames were passed over.

@@ -112,9 +112,9 @@ fn a_stop_at_any_step_of_a_swap_is_told_in_one_sentence_and_is_no_damage() {
     }
     let sentences: Vec<&str> = told.keys().map(String::as_str).collect();
     let expected = [
-        "compaction has put a new segment in the place of offsets ",
-        "compaction was about to put a new segment in the place of offsets ",
-        "compaction was writing the segments ",
+        "compaction has replaced offsets ",
+        "compaction of offsets ",
+        "compaction was about to replace offsets ",
     ];
     assert_eq!(sentences, expected, "{told:?}");
 }
@@ -132,7 +132,7 @@ fn a_note_of_a_swap_that_cannot_be_read_is_damage_and_the_old_segments_are_check
     let line = lines.iter().find(|line| line["kind"] == "damage").expect("a line");
     assert_eq!(line["file"], note.display().to_string());
     assert!(
-        line["position"].is_u64() && line["what"].as_str().expect("text").contains("a start keeps it aside")
+        line["position"].is_u64() && line["what"].as_str().expect("text").contains("quarantines this file")
     );
     let report = lines.iter().find(|line| line["kind"] == "report").expect("a report");
     assert_eq!(report["batches"], 120);
