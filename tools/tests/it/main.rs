@@ -1,4 +1,4 @@
-//! The binary as people use it: one program, one module a subject.
+//! Integration tests of the `ringlog` binary, built as one test program with one module per subject.
 
 mod bench;
 mod bench_cleanup;
@@ -7,6 +7,7 @@ mod brokers;
 mod cli;
 mod client_matrix;
 mod commands;
+mod commands_page;
 mod data_dir;
 mod growth;
 #[path = "../../../server/tests/harness/mod.rs"]

@@ -1,0 +1,240 @@
+//! Checks that `docs/reference/commands.md` matches the clap definitions. `UPDATE_DOCS=1` regenerates the page.
+//!
+//! The page is built from the definitions instead of from `--help` output, which depends on the terminal width and
+//! shows the current values of environment variables.
+
+use std::path::Path;
+
+use clap::builder::PossibleValue;
+use clap::{Arg, Command, CommandFactory};
+use tools::cli::Cli;
+
+const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p ringlog --test it commands_page";
+
+/// Smaller sets of shared options are repeated under each command, unless they are global.
+const SHARED_OPTIONS_MIN: usize = 3;
+
+/// A table row that documents one argument.
+#[derive(Clone, PartialEq)]
+struct Row {
+    heading: String,
+    /// The long or short flag; `None` for a positional argument.
+    flag: Option<String>,
+    is_global: bool,
+    markdown: String,
+}
+
+/// The documentation of one command.
+struct Section {
+    name: String,
+    introduction: String,
+    rows: Vec<Row>,
+    notes: String,
+}
+
+/// Options with the same help heading that exactly the same commands accept.
+struct OptionGroup {
+    commands: Vec<String>,
+    rows: Vec<Row>,
+}
+
+#[test]
+fn the_commands_page_matches_the_definitions() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
+    let path = directory.join("commands.md");
+    let page = page();
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::create_dir_all(&directory).expect("failed to create docs/reference");
+        std::fs::write(&path, &page).expect("failed to write the page");
+    }
+    let committed = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(committed == page, "docs/reference/commands.md is missing or stale: run {UPDATE}");
+}
+
+fn page() -> String {
+    let mut root = Cli::command().disable_help_subcommand(true);
+    root.build();
+    let mut sections = Vec::new();
+    collect_sections(&mut root, "ringlog", &mut sections);
+    let groups = shared_groups(&sections);
+    let title = |index: usize| format!("Group {}: {}", index + 1, groups[index].rows[0].heading);
+
+    let mut blocks = vec![
+        "# Command reference".to_owned(),
+        format!("<!-- Generated; do not edit. To regenerate, run: {UPDATE} -->"),
+        "Every command accepts `--help`. Options that several commands accept are described once, under \
+         [Shared options](#shared-options). For the keys of JSON output, see [Command output](command-output.md)."
+            .to_owned(),
+    ];
+    for section in sections {
+        let mut own_rows = section.rows;
+        let mut links = Vec::new();
+        for (index, group) in groups.iter().enumerate() {
+            if group.commands.contains(&section.name) {
+                own_rows.retain(|row| !group.rows.contains(row));
+                links.push(link(&group_label(group), &title(index)));
+            }
+        }
+        blocks.extend([section.introduction, table(&own_rows)]);
+        if !links.is_empty() {
+            blocks.push(format!("Shared options: {}.", links.join(", ")));
+        }
+        blocks.push(section.notes);
+    }
+    blocks.push("## Shared options".to_owned());
+    for (index, group) in groups.iter().enumerate() {
+        blocks.extend([format!("### {}", title(index)), table(&group.rows)]);
+    }
+    blocks.retain(|block| !block.is_empty());
+    blocks.join("\n\n") + "\n"
+}
+
+/// Appends the sections of `command` and its visible subcommands, depth first.
+fn collect_sections(command: &mut Command, name: &str, sections: &mut Vec<Section>) {
+    let level = if name.matches(' ').count() > 1 { "###" } else { "##" };
+    let mut blocks = vec![format!("{level} {name}")];
+    blocks.extend(command.get_long_about().or(command.get_about()).map(|text| sentence(&text.to_string())));
+    let aliases: Vec<&str> = command.get_visible_aliases().collect();
+    if !aliases.is_empty() {
+        blocks.push(format!("Aliases: `{}`.", aliases.join("`, `")));
+    }
+    blocks.push(code_block(&command.render_usage().to_string()));
+    let children: Vec<String> = command
+        .get_subcommands()
+        .filter(|child| !child.is_hide_set())
+        .map(|child| link(child.get_name(), &format!("{name} {}", child.get_name())))
+        .collect();
+    if !children.is_empty() {
+        blocks.push(format!("Commands: {}.", children.join(", ")));
+    }
+    let arguments =
+        command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_long() != Some("help"));
+    let notes = command.get_after_long_help().or(command.get_after_help());
+    sections.push(Section {
+        name: name.to_owned(),
+        introduction: blocks.join("\n\n"),
+        rows: arguments.map(argument_row).collect(),
+        notes: notes.map(|text| code_block(&text.to_string())).unwrap_or_default(),
+    });
+    for child in command.get_subcommands_mut().filter(|child| !child.is_hide_set()) {
+        let child_name = format!("{name} {}", child.get_name());
+        collect_sections(child, &child_name, sections);
+    }
+}
+
+/// Finds the groups of options that are printed once, in order of first appearance.
+fn shared_groups(sections: &[Section]) -> Vec<OptionGroup> {
+    let mut groups: Vec<OptionGroup> = Vec::new();
+    for row in sections.iter().flat_map(|section| &section.rows) {
+        if row.flag.is_none() || groups.iter().any(|group| group.rows.contains(row)) {
+            continue;
+        }
+        let accepting = sections.iter().filter(|section| section.rows.contains(row));
+        let commands: Vec<String> = accepting.map(|section| section.name.clone()).collect();
+        let existing = groups
+            .iter()
+            .position(|group| group.commands == commands && group.rows[0].heading == row.heading);
+        match existing {
+            Some(index) => groups[index].rows.push(row.clone()),
+            None => groups.push(OptionGroup { commands, rows: vec![row.clone()] }),
+        }
+    }
+    groups.retain(|group| {
+        group.commands.len() > 1 && (group.rows.len() >= SHARED_OPTIONS_MIN || group.rows[0].is_global)
+    });
+    groups
+}
+
+fn group_label(group: &OptionGroup) -> String {
+    let flags: Vec<&str> = group.rows.iter().filter_map(|row| row.flag.as_deref()).collect();
+    match flags.len() {
+        1 | 2 => format!("`{}`", flags.join("`, `")),
+        count => format!("`{}` and {} more", flags[0], count - 1),
+    }
+}
+
+fn argument_row(arg: &Arg) -> Row {
+    let short = arg.get_short().map(|short| format!("-{short}"));
+    let long = arg.get_long().map(|long| format!("--{long}"));
+    let mut spellings = vec![arg.to_string()];
+    if long.is_some() {
+        spellings.extend(short.clone());
+    }
+    spellings.extend(arg.get_visible_aliases().unwrap_or_default().iter().map(|alias| format!("--{alias}")));
+    let cells = [format!("`{}`", spellings.join("`, `")), description(arg)];
+    Row {
+        heading: arg.get_help_heading().unwrap_or("Options").to_owned(),
+        flag: long.or(short),
+        is_global: arg.is_global_set(),
+        markdown: format!("| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | ")),
+    }
+}
+
+fn description(arg: &Arg) -> String {
+    let mut sentences: Vec<String> = Vec::new();
+    sentences.extend(arg.get_long_help().or(arg.get_help()).map(|text| sentence(&text.to_string())));
+    if arg.get_action().takes_values() {
+        let values: Vec<String> = arg
+            .get_possible_values()
+            .iter()
+            .filter(|value| !value.is_hide_set())
+            .map(possible_value)
+            .collect();
+        if !values.is_empty() && !arg.is_hide_possible_values_set() {
+            sentences.push(format!("Values: {}.", values.join(", ")));
+        }
+        // Defaults that depend on the machine, such as data directories, are marked as hidden.
+        let defaults: Vec<String> =
+            arg.get_default_values().iter().map(|value| value.to_string_lossy().into_owned()).collect();
+        if !defaults.is_empty() && !arg.is_hide_default_value_set() {
+            sentences.push(format!("Default: `{}`.", defaults.join(",")));
+        }
+    }
+    sentences.extend(arg.get_env().map(|name| format!("Environment: `{}`.", name.to_string_lossy())));
+    sentences.join(" ")
+}
+
+fn possible_value(value: &PossibleValue) -> String {
+    match value.get_help() {
+        Some(help) => format!("`{}` ({})", value.get_name(), escape(&help.to_string())),
+        None => format!("`{}`", value.get_name()),
+    }
+}
+
+fn table(rows: &[Row]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let lines: Vec<&str> = rows.iter().map(|row| row.markdown.as_str()).collect();
+    format!("| Argument | Description |\n|---|---|\n{}", lines.join("\n"))
+}
+
+fn code_block(text: &str) -> String {
+    format!("```text\n{}\n```", text.trim_end())
+}
+
+/// Links to a heading of this page, using GitHub's anchor format.
+fn link(label: &str, heading: &str) -> String {
+    let mut anchor = heading.to_lowercase().replace(' ', "-");
+    anchor.retain(|c| c.is_alphanumeric() || c == '-');
+    format!("[{label}](#{anchor})")
+}
+
+fn sentence(help: &str) -> String {
+    let text = escape(help);
+    if text.ends_with(['.', '?', '…']) { text } else { text + "." }
+}
+
+/// Joins help text into one line and escapes Markdown syntax outside code spans.
+fn escape(help: &str) -> String {
+    let mut escaped = String::new();
+    let mut in_code = false;
+    for c in help.split_whitespace().collect::<Vec<_>>().join(" ").chars() {
+        in_code ^= c == '`';
+        if !in_code && matches!(c, '*' | '<' | '$' | '\\') {
+            escaped.push('\\');
+        }
+        escaped.push(c);
+    }
+    escaped
+}
