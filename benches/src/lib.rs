@@ -1,26 +1,26 @@
-//! What the benchmarks share: inputs, a shard over a disk that keeps nothing, a directory on a real
-//! disk, and the one way to compare.
+//! Shared benchmark support: input generators, a shard on a null disk, a directory on a real disk, and the
+//! comparison harness.
 //!
-//! | file in `benches/` | question |
+//! | File in `benches/` | Measures |
 //! |---|---|
-//! | `codec` | how much dearer is reading a Produce request, and writing a Fetch response, than copying its bytes? |
-//! | `batch_validation` | how much dearer is validating a batch than its checksum? |
-//! | `compressed_batches` | how much dearer is checking a compressed batch than the same one plain, and compressing it anew? |
-//! | `journal_group` | how much dearer is filling a journal frame than copying its batches? |
-//! | `partition_step` | how much dearer is an append with its commit, and a read of the tail, than copying the batch? |
-//! | `index_lookup` | how much dearer is a lookup in a large index than in a small one? |
-//! | `compaction` `compaction_disk` | how much of a log does a core compact in a second: the decisions alone, and all of it on a disk? |
-//! | `cluster_scale` | what does a cluster of 1,000,000 partitions ask of one machine? |
-//! | `mailbox` | what does the hop to another core cost? |
-//! | `dma_append` | how much faster or slower are write and flush on io_uring than `pwrite` and `fdatasync`? |
-//! | `relay` | what do two replicas on one CPU add to a relaxed record where no broker does anything? |
-//! | `timers` | how much later than the machine's own are a core's timers under load, and who had the time? |
-//! | `read_cache` | what does it cost producers that a reader's pages are kept: in the page cache, or in a pool that grows? |
-//! | `allocations` | what does the whole broker take from the heap for a produce and for a fetch? |
-//! | `produce_instructions` | how many instructions of our own does a produce take, and in which functions? Needs valgrind |
+//! | `codec` | Produce decoding and Fetch encoding, compared with copying the bytes |
+//! | `batch_validation` | batch validation, compared with the checksum alone |
+//! | `compressed_batches` | validation and recompression of a compressed batch, compared with an uncompressed one |
+//! | `journal_group` | filling a journal frame, compared with copying its batches |
+//! | `partition_step` | an append with its commit, and a tail read, compared with copying the batch |
+//! | `index_lookup` | a lookup in a large index, compared with a small one |
+//! | `compaction`, `compaction_disk` | compaction throughput per core, without and with disk I/O |
+//! | `cluster_scale` | the load on one broker in a cluster of 1,000,000 partitions |
+//! | `mailbox` | the cost of a cross-core message |
+//! | `dma_append` | write and flush on io_uring, compared with `pwrite` and `fdatasync` |
+//! | `relay` | the minimum latency that two replicas on one CPU add to a relaxed record, without any broker logic |
+//! | `timers` | timer delay on a loaded core, compared with the OS's timers, and where the time went |
+//! | `read_cache` | the cost to producers of caching reads in the page cache or in a growing pool |
+//! | `allocations` | the broker's heap allocations per produce and per fetch |
+//! | `produce_instructions` | instructions per produce, by function (requires valgrind) |
 //!
-//! Each answers with a ratio: the baseline stands in the same group of the same run, because two runs
-//! on one machine differ by more than most changes do. `cargo bench -p benches --bench NAME`.
+//! Run one with `cargo bench -p benches --bench NAME`. Results are ratios to a baseline from the same run,
+//! because the noise between two runs exceeds the effect of most changes.
 
 mod chance;
 pub mod heap;

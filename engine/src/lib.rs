@@ -1,9 +1,14 @@
-//! The storage engine and the broker's mind.
+//! The storage engine and all broker logic.
 //!
-//! Everything here decides; nothing here touches a clock, a file, a socket, a thread or a random
-//! source. Time and input are given. There are three doors: [`io::Disk`] for files, [`io::Runtime`] for tasks, clocks, chance and
-//! other cores, [`io::Network`] for other brokers. `store` and `server` open them onto a real machine, `sim` onto one that tears,
-//! loses and fails from a seed.
+//! The crate is deterministic: it never accesses a clock, file, socket, thread or random source directly. It
+//! reaches the outside world through three traits:
+//!
+//! - [`io::Disk`] for files
+//! - [`io::Runtime`] for tasks, clocks, randomness and other cores
+//! - [`io::Network`] for connections to other brokers
+//!
+//! The `store` and `server` crates implement them for a real machine. The `sim` crate implements them with seeded
+//! fault injection.
 
 pub mod base;
 pub mod config;

@@ -52,7 +52,7 @@ impl LoginModule {
                 continue;
             }
             if tokens.next()?.as_deref() != Some("{") {
-                return Err("behind the name of a section stands no `{`");
+                return Err("expected `{` after the JAAS section name");
             }
             let mut modules = Vec::new();
             while Tokens(tokens.0).next()?.as_deref() != Some("}") {
@@ -74,21 +74,21 @@ impl LoginModule {
     }
 
     fn take(tokens: &mut Tokens<'_>) -> Result<LoginModule, &'static str> {
-        let class = tokens.next()?.ok_or("it is empty")?;
-        let flag = tokens.next()?.ok_or("it ends behind the class")?;
+        let class = tokens.next()?.ok_or("the JAAS entry is empty")?;
+        let flag = tokens.next()?.ok_or("the JAAS entry has no control flag after the login module class")?;
         if !["required", "requisite", "sufficient", "optional"].iter().any(|f| flag.eq_ignore_ascii_case(f)) {
-            return Err("behind the class stands something else than `required`");
+            return Err("expected a control flag such as `required` after the login module class");
         }
         let mut options = Vec::new();
         loop {
-            let name = tokens.next()?.ok_or("it does not end with a semicolon")?;
+            let name = tokens.next()?.ok_or("the JAAS entry does not end with a semicolon")?;
             if name == ";" {
                 break;
             }
             if tokens.next()?.as_deref() != Some("=") {
-                return Err("behind the name of an option stands no `=`");
+                return Err("expected `=` after the JAAS option name");
             }
-            options.push((name, tokens.next()?.ok_or("an option has no value")?));
+            options.push((name, tokens.next()?.ok_or("a JAAS option has no value")?));
         }
         let class = class.rsplit('.').next().unwrap_or_default().to_owned();
         Ok(LoginModule { class, options })
@@ -135,7 +135,7 @@ impl Tokens<'_> {
                         c => out.push(c),
                     }
                 }
-                Err("a quoted text does not end")
+                Err("the JAAS entry has an unterminated quoted string")
             }
             _ => {
                 let end =

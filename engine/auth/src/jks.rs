@@ -44,7 +44,7 @@ fn entries(bytes: &[u8], key_password: Option<&str>) -> Result<Store, KeyError> 
     let mut r = Cursor(&bytes[..body]);
     let (_, version, count) = (r.u32()?, r.u32()?, r.u32()?);
     if !(1..=2).contains(&version) {
-        return Err(KeyError::Malformed(format!("version {version} of the format is unknown")));
+        return Err(KeyError::Malformed(format!("unsupported JKS version {version}")));
     }
     let mut store = Store::default();
     for _ in 0..count {
@@ -63,7 +63,7 @@ fn entries(bytes: &[u8], key_password: Option<&str>) -> Result<Store, KeyError> 
                 }
             }
             CERTIFICATE => store.certificates.push(r.certificate(version)?),
-            other => return Err(KeyError::Malformed(format!("an entry of unknown kind {other}"))),
+            other => return Err(KeyError::Malformed(format!("unknown JKS entry type {other}"))),
         }
     }
     Ok(store)
@@ -109,7 +109,7 @@ fn uncover(covered: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
 }
 
 fn short() -> KeyError {
-    KeyError::Malformed("it ends too early".to_owned())
+    KeyError::Malformed("the JKS data is truncated".to_owned())
 }
 
 struct Cursor<'a>(&'a [u8]);
@@ -137,7 +137,7 @@ impl<'a> Cursor<'a> {
 
     fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, KeyError> {
         if version == 2 && self.text()? != b"X.509" {
-            return Err(KeyError::Malformed("a certificate that is not X.509".to_owned()));
+            return Err(KeyError::Malformed("a certificate is not in X.509 format".to_owned()));
         }
         Ok(self.bytes()?.to_vec().into())
     }

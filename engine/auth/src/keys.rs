@@ -32,26 +32,27 @@ const TRADITIONAL: &[u8] = b"Proc-Type: 4,ENCRYPTED";
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum KeyError {
-    #[error("it is neither PEM nor PKCS12 nor JKS")]
+    #[error("the file is not in PEM, PKCS12 or JKS format")]
     UnknownFormat,
     #[error(
-        "it is a {0} key store, which only Java reads: `keytool -importkeystore -deststoretype PKCS12` converts it"
+        "{0} key stores are not supported; convert the file with `keytool -importkeystore -deststoretype PKCS12`"
     )]
     OnlyJava(&'static str),
-    #[error("it cannot be read: the password is wrong, or the file is damaged")]
+    #[error("the password is wrong, or the file is corrupt")]
     PasswordOrDamage,
-    #[error("its password is missing")]
+    #[error("the file is encrypted, but its password is missing")]
     NoPassword,
-    #[error("it cannot be read: {0}")]
+    #[error("failed to parse the file: {0}")]
     Malformed(String),
-    #[error("it has no private key")]
+    #[error("no private key found")]
     NoKey,
-    #[error("it has no certificate")]
+    #[error("no certificate found")]
     NoCertificate,
-    #[error("it has no list of revoked certificates")]
+    #[error("no certificate revocation list found")]
     NoRevocations,
     #[error(
-        "its key is encrypted in an old way: `openssl pkcs8 -topk8 -v2 aes-256-cbc -in FILE` converts it"
+        "the private key uses unsupported legacy encryption; convert it with `openssl pkcs8 -topk8 -v2 \
+         aes-256-cbc -in FILE`"
     )]
     OldCipher,
 }
@@ -285,5 +286,7 @@ fn encrypted_key(bytes: &[u8]) -> Result<Option<Vec<u8>>, KeyError> {
     };
     let body: String = body.chars().filter(|c| !c.is_whitespace()).collect();
     let decoded = STANDARD.decode(body);
-    decoded.map(Some).map_err(|_| KeyError::Malformed("its encrypted key is not in Base64".to_owned()))
+    decoded
+        .map(Some)
+        .map_err(|_| KeyError::Malformed("the encrypted private key is not valid Base64".to_owned()))
 }

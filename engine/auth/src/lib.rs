@@ -1,29 +1,30 @@
-//! Who is who: certificates, passwords and tokens, for both ends of a connection.
+//! TLS and SASL authentication, for both brokers and clients.
 //!
-//! | file | what it knows |
+//! | Module | Purpose |
 //! |---|---|
-//! | `keys` | private keys and certificates, as files have them: PEM, PKCS12, JKS |
-//! | `jks` | the last of these |
-//! | `authority` | makes certificates, for a first cluster, benches and tests |
-//! | `tls` | what a connection is encrypted with, and whom it trusts |
-//! | `handshake` | how both ends agree on keys |
-//! | `records` | what they send under those |
-//! | `certificate` | a certificate's validity period and permitted uses |
-//! | `own_certificate` | whether peers would accept a broker's certificate |
-//! | `trust` | certificates that are trusted by themselves, and names that need not fit |
-//! | `version_one` | certificates without extensions, which webpki does not read |
-//! | `subject` | the name in a certificate, and the principal that it stands for |
+//! | `keys` | parses private keys and certificates from PEM, PKCS12 and JKS |
+//! | `jks` | the JKS key store format |
+//! | `authority` | a minimal CA for new clusters, benchmarks and tests |
+//! | `tls` | client and server TLS configuration |
+//! | `handshake` | the TLS handshake, using rustls |
+//! | `records` | the TLS record layer, which takes over after the handshake |
+//! | `certificate` | checks a certificate's validity period and key usage |
+//! | `own_certificate` | checks that peers would accept the broker's certificate |
+//! | `trust` | verifiers that allow directly trusted certificates and optional host name verification |
+//! | `x509_v1` | X.509 version 1 certificates, which webpki does not parse |
+//! | `subject` | distinguished names and principal mapping rules |
 //! | `java_regex` | regular expressions in Java's syntax |
 //! | `config_provider` | placeholders for secrets in settings |
-//! | `jaas` | logins as Kafka's settings have them |
-//! | `scram` | proof of a password that is never sent (RFC 5802) |
-//! | `token` | signed tokens (RFC 7515), and the keys that sign them |
-//! | `delegation` | the secret of a delegation token (KIP-48) |
-//! | `sasl` | mechanisms, and what a client says in each |
+//! | `jaas` | parses JAAS configuration |
+//! | `scram` | SCRAM client and server (RFC 5802) |
+//! | `token` | validates signed JWTs (RFC 7515) against a JWKS |
+//! | `delegation` | delegation token HMACs (KIP-48) |
+//! | `sasl` | SASL mechanisms and their client side |
 //!
-//! Bytes in, bytes out: no file, no socket, no clock. Chance is given by who calls, but for TLS and its keys, which have their own.
+//! The crate works on byte buffers and uses no files, sockets or clocks. The caller supplies randomness, except
+//! for TLS and key generation.
 //!
-//! Invariants: no secret is shown by `Debug` or an error; what is compared with a secret is compared in constant time.
+//! Secrets never appear in `Debug` output or errors, and are always compared in constant time.
 
 pub mod authority;
 mod certificate;

@@ -382,7 +382,7 @@ impl Records {
 }
 
 fn unexpected() -> Error {
-    InvalidMessage::UnexpectedMessage("behind the handshake").into()
+    InvalidMessage::UnexpectedMessage("after the handshake").into()
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ pub enum LoginError {
     Needs(&'static str, &'static str),
     #[error(transparent)]
     Scram(#[from] ScramError),
-    #[error("the broker said something more after the login")]
+    #[error("the broker sent an unexpected SASL message after authentication")]
     Unexpected,
 }
 

@@ -121,15 +121,15 @@ impl Credential {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum ScramError {
-    #[error("a message that is none of SCRAM")]
+    #[error("malformed SCRAM message")]
     Malformed,
-    #[error("channel binding, which Kafka does not use")]
+    #[error("SCRAM channel binding is not supported")]
     ChannelBinding,
-    #[error("the proof does not fit")]
+    #[error("SCRAM proof verification failed")]
     Proof,
-    #[error("the broker asks for {0} iterations")]
+    #[error("the broker requested an unsupported SCRAM iteration count of {0}")]
     Iterations(u32),
-    #[error("the broker refuses: {0}")]
+    #[error("the broker rejected the authentication: {0}")]
     Refused(Refusal),
 }
 
@@ -139,7 +139,7 @@ pub enum ScramError {
 pub enum Refusal {
     #[error("invalid user or password")]
     Credentials,
-    #[error("an unnamed reason")]
+    #[error("unspecified error")]
     Other,
 }
 

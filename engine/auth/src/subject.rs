@@ -135,7 +135,7 @@ impl MappingRules {
                 rules.push(Rule::Default);
                 after
             } else if let Some(rule) = rest.strip_prefix("RULE:") {
-                let unfinished = || format!("{rest:?} is not RULE:pattern/replacement/");
+                let unfinished = || format!("rule {rest:?} does not have the form RULE:pattern/replacement/");
                 let (pattern, after) = until_slash(rule).ok_or_else(unfinished)?;
                 let (replacement, after) = until_slash(after).ok_or_else(unfinished)?;
                 let (case, after) = match after.as_bytes().first() {
@@ -147,13 +147,13 @@ impl MappingRules {
                 rules.push(Rule::Rewrite { pattern, replacement: braced(replacement), case });
                 after
             } else {
-                return Err(format!("{rest:?} is neither DEFAULT nor a RULE:"));
+                return Err(format!("expected DEFAULT or RULE: at {rest:?}"));
             };
             let after = after.trim_start_matches([' ', '\t', '\r']);
             rest = match after.strip_prefix([',', '\n']) {
                 Some(next) => next.trim_start(),
                 None if after.is_empty() => after,
-                None => return Err(format!("{after:?} stands behind a rule, where a comma belongs")),
+                None => return Err(format!("expected a comma after the rule, found {after:?}")),
             };
         }
         Ok(if rules.is_empty() { MappingRules::default() } else { MappingRules(rules) })

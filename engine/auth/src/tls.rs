@@ -22,13 +22,13 @@ use crate::version_one::Issuers;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum TlsError {
-    #[error("none of the cipher suites {0} exists here; {1} do")]
+    #[error("none of the cipher suites {0} is supported; choose from {1}")]
     Suites(String, String),
-    #[error("none of the versions {0} exists here: TLSv1.2 and TLSv1.3 do")]
+    #[error("none of the TLS versions {0} is supported; use TLSv1.2 or TLSv1.3")]
     Versions(String),
-    #[error("the key does not fit the certificate, or is of a kind that is not known: {0}")]
+    #[error("the private key does not match the certificate, or its type is unsupported: {0}")]
     Key(String),
-    #[error("whom to trust is not clear: {0}")]
+    #[error("invalid trust store configuration: {0}")]
     Trust(String),
 }
 
@@ -183,7 +183,7 @@ impl ServerSide {
         let key = |identity| certified(identity, &provider).map(Arc::new);
         let keys = self.identities.iter().map(key).collect::<Result<Vec<_>, _>>()?;
         if keys.is_empty() {
-            return Err(TlsError::Key("there is none".to_owned()));
+            return Err(TlsError::Key("no private key is configured".to_owned()));
         }
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.ciphers.versions()?)

@@ -142,7 +142,8 @@ impl Issuers {
 /// Why such a certificate does not count.
 #[derive(thiserror::Error)]
 #[error(
-    "no trusted authority has signed this certificate of X.509 version 1 itself: trust its issuer, or sign it as version 3"
+    "this X.509 version 1 certificate is not signed directly by a trusted CA: add its issuer to the \
+     trust store, or reissue it as version 3"
 )]
 struct NotByAuthority;
 

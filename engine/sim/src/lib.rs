@@ -1,28 +1,31 @@
-//! A disk that tears, loses and fails from one seed, and the worlds run over it.
+//! The deterministic simulator, which runs the real engine on simulated disks, networks and clocks and injects
+//! faults.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`world`] | [`World`]: one machine: a task executor with virtual time over one disk; it crashes and starts again |
-//! | [`universe`] | [`Universe`]: several of them under one clock |
-//! | [`network`] | [`Net`]: the connections between them, which are refused, stall and break |
-//! | [`disk`] · `descriptor` · `under_way` | [`SimDisk`]: `engine::io::Disk` over the machine's storage · its open files are numbered · writes that have not returned |
-//! | [`node`] · [`runtime`] | [`SimNode`]: the broker itself over a world, and clients that speak frames to it |
-//! | [`start`] | the storage of a node without the node: recovered as a broker does |
-//! | [`null`] | [`NullDisk`]: a disk that keeps nothing, to measure the engine alone |
-//! | [`storage`] · `inode` | names and contents: what the platter holds and what only the caches do |
-//! | `memory` · `trace` | the pool of I/O memory · what happened, as a hash and as lines |
-//! | [`quorum`] | the metadata quorum alone, over connections that fail |
-//! | [`crowd`] | one real broker among a hundred that only seem to be there, for figures of scale |
-//! | [`run`] | whole runs: clients, crashes, and what must hold after them |
-//! | [`faults`] | what goes wrong when |
+//! | [`world`] | [`World`]: one machine, with an executor, virtual time and a disk; it can crash and restart |
+//! | [`universe`] | [`Universe`]: several machines that share a virtual clock |
+//! | [`network`] | [`Net`]: connections between machines, which can be refused, stall or break |
+//! | [`disk`] | [`SimDisk`]: implements `engine::io::Disk` |
+//! | `descriptor`, `in_flight` | tracking of open files and in-flight writes |
+//! | [`node`], [`runtime`] | [`SimNode`]: a complete broker in a world, with Kafka client connections |
+//! | [`start`] | recovers a broker's storage without starting the rest of the broker |
+//! | [`null`] | [`NullDisk`]: discards all data, so that benchmarks measure only the engine |
+//! | [`storage`], `inode` | directory entries and file contents, split into durable and cached state |
+//! | `memory` | the I/O buffer pool |
+//! | `trace` | the event trace and its hash |
+//! | [`quorum`] | simulation of the metadata quorum alone |
+//! | [`crowd`] | one real broker among many stubs, for scale measurements |
+//! | [`run`] | seeded workloads, crashes and invariant checks |
+//! | [`faults`] | disk fault configuration |
 //! | `tamper` | disk snapshots, rollback and file corruption |
-//! | [`contract`] | every rule of `engine::io::Disk`, run against this disk and against the real one |
-//! | `belief` | what a machine may believe of its clock |
-//! | [`sites`] | rare ways of the engine made usual |
-//! | [`random`] | the one source of chance |
+//! | [`contract`] | tests that both the simulated and the real I/O layer must pass |
+//! | `clock_model` | bounds on the wall-clock time that a broker may trust |
+//! | [`sites`] | enables buggify sites, which force rare code paths |
+//! | [`random`] | the seeded random number generator |
 //!
-//! Invariants: no thread, no clock, no chance but the seed's. The same seed gives the same run,
-//! crash and losses included.
+//! A run uses no additional threads, no real clock and no randomness other than its seed. The same seed always
+//! produces the same run, including its crashes and lost writes.
 
 mod belief;
 pub mod contract;

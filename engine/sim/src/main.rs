@@ -1,14 +1,16 @@
-//! `ringlog-sim`: runs seeds for as long as one likes, and makes small what fails.
+//! `ringlog-sim` searches seeds for failures and minimizes the first failing run.
+//!
+//! Run it as `cargo run --profile sim -p sim -- OPTIONS`:
 //!
 //! ```text
-//! cargo run --profile sim -p sim -- --for 1h              seeds 0, 1, 2 … on all cores
-//! cargo run --profile sim -p sim -- --seed 42 --trace     one of them, told as it happens
-//! cargo run --profile sim -p sim -- --seed 42 --keep 3-7,9    only those of its acts
-//! cargo run --profile sim -p sim -- --seed 42 --every-step    its first acts, stopped at each step of the disk
-//! cargo run --profile sim -p sim -- --frames              whole brokers, whose clients send Kafka's frames
-//! cargo run --profile sim -p sim -- --quorum              metadata quorums alone
-//! cargo run --profile sim -p sim -- --cluster             three brokers that replicate partitions
-//! cargo run --profile sim -p sim -- --transactions        producers with transactions, and who reads committed records
+//! --for 1h                  run seeds 0, 1, 2 … on all cores
+//! --seed 42 --trace         replay one seed and print its events
+//! --seed 42 --keep 3-7,9    replay only these actions
+//! --seed 42 --every-step    crash at every disk operation of the seed's first actions
+//! --frames                  simulate a complete broker with Kafka clients
+//! --quorum                  simulate the metadata quorum alone
+//! --cluster                 simulate a replicated cluster
+//! --transactions            simulate transactional producers and read_committed consumers
 //! ```
 
 use std::process::{Command, ExitCode, Stdio};
@@ -26,38 +28,40 @@ use sim::run::shrink::{kind, shrink};
 use sim::run::{Planned, broker, cluster, transactions};
 use tracing_subscriber::fmt::format::Writer;
 
-/// Simulated machines that crash: every seed is one, and the same for ever.
+/// Deterministic crash and fault simulator for Ringlog. The same seed always produces the same run.
 #[derive(Parser, Debug)]
 #[command(name = "ringlog-sim", version)]
 struct Args {
     /// Run this many seeds
     #[arg(long, default_value_t = 1_000, conflicts_with = "time")]
     seeds: u64,
-    /// Run seeds for so long: 90s, 15m, 8h
+    /// Run seeds for this long, such as 90s, 15m or 8h
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     time: Option<Duration>,
-    /// The first seed, or with --trace or --keep the only one
+    /// First seed to run; with --trace, --keep or --every-step, the only seed
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Run only these acts of the seed, as a failure names them: calm,3-7,9!
+    /// Replay only these actions, as printed by a failing run, such as calm,3-7,9!
+    ///
+    /// `calm` disables clock faults and forced rare code paths. `!` lets the recovery after that crash run undisturbed.
     #[arg(long, value_name = "ACTS")]
     keep: Option<Keep>,
-    /// On disks that fail, hang, fill and rot
+    /// Inject disk errors, hangs, full disks and corruption
     #[arg(long)]
     rough: bool,
-    /// With batches that go straight to their segments, and segments whose files were others' before
+    /// Write batches directly to segments, and reuse segment files
     #[arg(long, conflicts_with_all = ["rough", "frames"])]
     recycled: bool,
-    /// With topics that nobody flushes, and the least of journal files
+    /// Use relaxed (unflushed) topics and a minimal journal
     #[arg(long, conflicts_with_all = ["rough", "recycled", "frames"])]
     relaxed: bool,
-    /// Run whole brokers, whose clients send Kafka's frames
+    /// Simulate a complete broker whose clients use the Kafka protocol
     #[arg(long)]
     frames: bool,
-    /// Run metadata quorums alone
+    /// Simulate only the metadata quorum
     #[arg(long, conflicts_with_all = ["rough", "frames"])]
     quorum: bool,
-    /// Run clusters of up to five brokers, each seed with a random subset of features and faults
+    /// Simulate up to five brokers, with a random subset of features and faults per seed
     #[arg(long, conflicts_with_all = ["rough", "frames", "quorum"])]
     cluster: bool,
     /// Enable these cluster features in every seed
@@ -78,31 +82,31 @@ struct Args {
     /// Plant this `engine::base::Bug`; needs a build with debug assertions
     #[arg(long, value_name = "BUG", value_parser = bug, conflicts_with = "every_step")]
     plant: Option<Bug>,
-    /// Run producers with transactions over one machine's storage
+    /// Simulate transactional producers on one machine's storage
     #[arg(long, conflicts_with_all = ["frames", "quorum", "cluster"])]
     transactions: bool,
-    /// Stop the load of the seed, and its recovery, before and after every step that changes the disk
+    /// Crash before and after every disk modification in the seed's workload and recovery
     #[arg(long, conflicts_with_all = ["rough", "frames", "quorum", "cluster", "transactions", "keep", "trace"])]
     every_step: bool,
-    /// Go on behind a seed that fails, and list them all; needs a build that unwinds (`--profile sim`)
+    /// Continue after a failure and list all failing seeds; needs a build that unwinds (`--profile sim`)
     #[arg(long, conflicts_with_all = ["every_step", "keep", "trace"])]
     all: bool,
-    /// Tell what happens in the seed as it happens
+    /// Replay one seed and print its events
     #[arg(long)]
     trace: bool,
-    /// Threads
+    /// Number of worker threads
     #[arg(long, default_value_t = cores())]
     jobs: usize,
 }
 
 fn time(text: &str) -> Result<Duration, String> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let number: u64 = number.parse().map_err(|_| format!("`{text}` is no time"))?;
+    let number: u64 = number.parse().map_err(|_| format!("invalid duration `{text}`"))?;
     match unit {
         "s" | "" => Ok(Duration::from_secs(number)),
         "m" => Ok(Duration::from_secs(number * 60)),
         "h" => Ok(Duration::from_secs(number * 3_600)),
-        _ => Err(format!("`{text}`: a time ends with s, m or h")),
+        _ => Err(format!("`{text}`: a duration must end with s, m or h")),
     }
 }
 
@@ -298,7 +302,7 @@ fn many(args: &Args) -> ExitCode {
     });
     let seconds = began.elapsed().as_secs_f64();
     println!("{runs} seeds in {seconds:.1} s on {} threads: {story}", args.jobs);
-    println!("rare ways: {}", story.fired);
+    println!("buggify sites fired: {}", story.fired);
     let busy = cpu_seconds().unwrap_or(seconds * args.jobs as f64);
     let rate = story.crashes as f64 / busy;
     println!("{rate:.0} cycles/s per core: {} crashes and recoveries in {busy:.2} s of CPU", story.crashes);
@@ -320,7 +324,7 @@ fn many(args: &Args) -> ExitCode {
     if missing.is_empty() {
         return ExitCode::SUCCESS;
     }
-    println!("FAILED: runs in which too little happened: {}", missing.join(", "));
+    println!("FAILED: insufficient coverage: {}", missing.join(", "));
     ExitCode::FAILURE
 }
 
@@ -356,9 +360,9 @@ fn tell(seed: u64, worlds: &Kind, failure: &str) {
     let wanted = kind(failure.lines().next().unwrap_or_default());
     let kept =
         shrink(acts, |act| plan.is_crash(act), |keep| failed(keep).is_some_and(|f| kind(&f) == wanted));
-    println!("{} of its {acts} acts are enough:", kept.acts.len());
+    println!("minimized to {} of {acts} actions:", kept.acts.len());
     if let Ok(output) = replay(&kept).arg("--trace").output() {
         print!("{}", String::from_utf8_lossy(&output.stdout));
     }
-    println!("again: cargo run --profile sim -p sim -- {flags}--seed {seed} --keep {kept} --trace");
+    println!("replay with: cargo run --profile sim -p sim -- {flags}--seed {seed} --keep {kept} --trace");
 }

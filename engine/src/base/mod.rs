@@ -1,7 +1,8 @@
-//! The words every other module speaks: ids, offsets, epochs and given time.
+//! Basic types for all other modules: identifiers, offsets, epochs and time. The folder also holds clock jump
+//! detection, small utilities and the simulator's fault injection hooks.
 //!
-//! Values that could be confused are different types: an [`Offset`] is not a position in a file,
-//! an [`Instant`] is not a wall-clock time.
+//! Values that could be confused have distinct types: an [`Offset`] is not a file position, and an [`Instant`] is
+//! not a wall-clock time.
 
 mod buggify;
 mod clock;

@@ -44,7 +44,12 @@ pub(super) fn apply(
         let def = find(name, op.value())?;
         if !def.dynamic {
             let shown = if def.is_sensitive() { "(withheld)" } else { op.value() };
-            return Err(ConfigError::new(name, shown, "it is read-only while the broker runs"));
+            return Err(ConfigError::new(
+                name,
+                shown,
+                "the setting is read-only while the broker runs; change it in the configuration and \
+                restart",
+            ));
         }
         // Before any work on it: a list of a request's length is compared word by word.
         def.check_length(op.value())?;

@@ -259,7 +259,9 @@ impl BrokerSettings {
         if altered.keys().filter(|name| !known(name)).count() > UNKNOWN_MAX
             && let Some((name, op)) = ops.iter().find(|(name, _)| !known(name))
         {
-            let reason = format!("unknown setting, and {UNKNOWN_MAX} of them are kept already");
+            let reason = format!(
+                "unknown setting, and the limit of {UNKNOWN_MAX} stored unknown settings has been reached"
+            );
             return Err(ConfigError::new(name, op.value(), reason));
         }
         self.with_dynamic(&BTreeMap::new(), &alter::sound(overrides, &altered, def))?;
@@ -325,8 +327,8 @@ impl BrokerSettings {
             value_type: Kind::Text.value_type(),
             synonyms: Vec::new(),
             documentation: match connection_limits::limited_listener(name) {
-                Some(_) => "The most connections to this listener at one time.".to_owned(),
-                None => "Unknown here: kept, without effect.".to_owned(),
+                Some(_) => "Maximum number of concurrent connections to this listener.".to_owned(),
+                None => "Unknown setting, stored without effect.".to_owned(),
             },
         });
         known.chain(unknown).collect()
@@ -429,7 +431,7 @@ impl BrokerSettings {
         ] {
             let value = long(name);
             if !(long(min)..=long(max)).contains(&value) {
-                let reason = format!("it must lie between {min} and {max}");
+                let reason = format!("it must be between {min} and {max}");
                 return Err(ConfigError::new(name, &value.to_string(), reason));
             }
         }

@@ -7,11 +7,12 @@ const LONG_MAX: &str = "9223372036854775807";
 const LONG: Kind = Kind::Long(0, i64::MAX);
 const HOURS: Kind = Kind::Int(-1, i32::MAX);
 
-const NO_REPLICATION: Support = Support::NoEffect("replication does not heed it yet");
-const NO_SHARE_GROUPS: Support = Support::NoEffect("share groups do not exist yet");
-const NO_TIERING: Support = Support::NoEffect("tiered storage does not exist yet");
-const KERNEL_BUFFERS: Support = Support::NoEffect("the kernel sizes them by the connection's speed");
-const OWN_THREADS: Support = Support::NoEffect("there is one thread per core; server.cores says which");
+const NO_REPLICATION: Support = Support::NoEffect("this aspect of replication is not configurable");
+const NO_SHARE_GROUPS: Support = Support::NoEffect("share groups are not supported");
+const NO_TIERING: Support = Support::NoEffect("tiered storage is not supported");
+const KERNEL_BUFFERS: Support = Support::NoEffect("the kernel sizes socket buffers automatically");
+const OWN_THREADS: Support =
+    Support::NoEffect("the broker runs one thread per core, as selected by server.cores");
 
 /// Node ids leave room for one virtual node per core within 31 bits.
 const NODE_ID_MAX: i32 = 1_000_000;
@@ -22,7 +23,8 @@ fn refuse_no_assignor(value: &str) -> Option<&'static str> {
 
 fn refuse_no_broker(value: &str) -> Option<&'static str> {
     list_items(value).all(|role| role != "broker").then_some(
-        "Ringlog needs no controllers of their own, each broker is one too: start it with the file of a broker",
+        "dedicated controllers are not supported, because every Ringlog broker is also a controller; \
+         include the broker role",
     )
 }
 
@@ -40,25 +42,26 @@ pub(super) const DEFS: &[Def] = &[
         "advertised.listeners",
         Kind::Text,
         None,
-        "Addresses that clients are told to connect to, as NAME://host:port, one for each listener that is not \
-         advertised as it is. Never 0.0.0.0; without a host it is the machine's host name. Port 0 stands for the \
-         port that was bound. Default: listeners.",
+        "Addresses advertised to clients, as NAME://host:port. A listener without an entry is advertised \
+         as given in listeners. An empty host means the machine's host name, and port 0 means the bound \
+         port. 0.0.0.0 is not allowed.",
     )
     .fixed(),
     Def::new(
         "auto.create.topics.enable",
         Kind::Bool,
         Some("true"),
-        "Creates a topic when a client asks for one that does not exist.",
+        "Whether to create a topic automatically when a client requests one that does not exist.",
     )
     .fixed(),
-    Def::new("auto.leader.rebalance.enable", Kind::Bool, Some("true"), "Gives leadership back to preferred replicas.").fixed(),
-    Def::new("background.threads", Kind::Int(1, i32::MAX), Some("10"), "Threads for background work.")
+    Def::new("auto.leader.rebalance.enable", Kind::Bool, Some("true"), "Whether to move leadership back to preferred replicas automatically.").fixed(),
+    Def::new("background.threads", Kind::Int(1, i32::MAX), Some("10"), "Number of background threads.")
         .support(OWN_THREADS),
-    Def::new("broker.id", Kind::Int(-1, NODE_ID_MAX), Some("-1"), "The older name of node.id. -1 is none.")
+    Def::new("broker.id", Kind::Int(-1, NODE_ID_MAX), Some("-1"), "Legacy alias of node.id. -1 means unset.")
         .fixed()
         .other_name_of("node.id"),
-    Def::new("broker.rack", Kind::Text, None, "The rack this broker stands in: replicas of a partition lie in different ones as far as possible, and clients learn it.").fixed(),
+    Def::new("broker.rack", Kind::Text, None, "This broker's rack, which is reported to clients. A partition's replicas are placed in different \
+        racks where possible.").fixed(),
     Def::new(
         "broker.session.timeout.ms",
         Kind::Int(i32::MIN, i32::MAX),
@@ -67,23 +70,23 @@ pub(super) const DEFS: &[Def] = &[
          after 2 s. Values below 500 count as 500. Kafka's default is 9000.",
     )
     .fixed(),
-    Def::new("compression.gzip.level", Kind::Int(-1, 9), Some("-1"), "Default of the topic setting of the same name."),
-    Def::new("compression.lz4.level", Kind::Int(1, 17), Some("9"), "Default of the topic setting of the same name."),
+    Def::new("compression.gzip.level", Kind::Int(-1, 9), Some("-1"), "Default for the topic setting compression.gzip.level."),
+    Def::new("compression.lz4.level", Kind::Int(1, 17), Some("9"), "Default for the topic setting compression.lz4.level."),
     Def::new("compression.type", COMPRESSION_TYPES, Some("producer"), COMPRESSION_TYPE_DOC),
-    Def::new("compression.zstd.level", Kind::Int(-131_072, 22), Some("3"), "Default of the topic setting of the same name."),
+    Def::new("compression.zstd.level", Kind::Int(-131_072, 22), Some("3"), "Default for the topic setting compression.zstd.level."),
     Def::new(
         "connections.max.idle.ms",
         Kind::Long(-1, i64::MAX),
         Some("600000"),
-        "A connection without a request for this long is closed. -1: never.",
+        "How long a connection may be idle before it is closed. -1 disables the timeout.",
     )
     .fixed(),
     Def::new(
         "controller.listener.names",
         Kind::List(&[]),
         Some(""),
-        "Listeners that are not for clients. If the quorum settings name other nodes, the first one is the default of \
-         interbroker.listen. Otherwise none is opened.",
+        "Names of controller listeners, which do not serve clients. If the quorum settings name other \
+         nodes, the first listener is the default for interbroker.listen. Otherwise none is opened.",
     )
     .fixed(),
     // Kafka's default is false: there controllers are processes of their own, which somebody counts. Here each broker can be one, and
@@ -92,8 +95,9 @@ pub(super) const DEFS: &[Def] = &[
         "controller.quorum.auto.join.enable",
         Kind::Bool,
         Some("true"),
-        "Whether this broker may be given a vote on the cluster's metadata while it runs: where there are three brokers or more, \
-         three vote, and another one takes the place of a voter that is gone for good.",
+        "Whether this broker may be promoted to a voter of the metadata quorum automatically. A cluster \
+         of three or more brokers grows its quorum to three voters, and replaces a voter that is \
+         permanently gone. Kafka's default is false.",
     )
     .fixed(),
     Def::new(
@@ -116,14 +120,14 @@ pub(super) const DEFS: &[Def] = &[
         "cordoned.log.dirs",
         Kind::List(&[]),
         Some(""),
-        "Keeps new replicas off this broker: *, or its data directory. Those that it has stay. Set it while brokers run: the \
-         others go by it.",
+        "Set to * or to the data directory to stop placing new replicas on this broker. Existing \
+         replicas stay. Set it dynamically, so that the other brokers see it.",
     ),
     Def::new(
         "default.replication.factor",
         Kind::Int(1, i16::MAX as i32),
         Some("1"),
-        "Replicas of a topic created without a count.",
+        "Default replication factor for new topics.",
     )
     .fixed(),
     Def::new(
@@ -137,14 +141,14 @@ pub(super) const DEFS: &[Def] = &[
         "fetch.max.bytes",
         Kind::Int(1024, i32::MAX),
         Some("57671680"),
-        "The most bytes of records in one answer to a fetch (the first batch always comes whole).",
+        "Maximum bytes of records in a Fetch response. The first batch is always returned in full.",
     )
     .fixed(),
     Def::new(
         "group.consumer.assignors",
         Kind::List(&["uniform", "range"]),
         Some("uniform,range"),
-        "Assignors of groups of the new protocol; the first is the default.",
+        "Server-side assignors for the consumer group protocol (KIP-848). The first is the default.",
     )
     .fixed()
     .refuse(refuse_no_assignor),
@@ -152,14 +156,14 @@ pub(super) const DEFS: &[Def] = &[
         "follower.replication.throttled.rate",
         Kind::Long(0, i64::MAX),
         Some("9223372036854775807"),
-        "Bytes a second that this broker is given for replicas that catch up, of those that a topic's \
-         follower.replication.throttled.replicas names. Set it while brokers run: the others go by it.",
+        "Maximum bytes per second that this broker receives for out-of-sync replicas listed in a topic's \
+         follower.replication.throttled.replicas. Set it dynamically, so that the leaders see it.",
     ),
     Def::new(
         "group.consumer.heartbeat.interval.ms",
         Kind::Int(1, i32::MAX),
         Some("5000"),
-        "How often members of the new group protocol are told to call, ms.",
+        "Heartbeat interval for members that use the consumer group protocol (KIP-848).",
     )
     .fixed(),
     Def::new(
@@ -180,14 +184,15 @@ pub(super) const DEFS: &[Def] = &[
         "group.consumer.max.size",
         Kind::Int(1, i32::MAX),
         Some("2147483647"),
-        "The most members of a group of the new protocol.",
+        "Maximum number of members in a group that uses the consumer group protocol (KIP-848).",
     )
     .fixed(),
     Def::new(
         "group.consumer.migration.policy",
         Kind::Choice(&["disabled", "upgrade", "downgrade", "bidirectional"]),
         Some("bidirectional"),
-        "Whether a group with members may change between the classic and the new protocol.",
+        "Directions in which a non-empty group may migrate between the classic and the consumer group \
+         protocol (KIP-848).",
     )
     .fixed(),
     Def::new(
@@ -208,175 +213,181 @@ pub(super) const DEFS: &[Def] = &[
         "group.consumer.session.timeout.ms",
         Kind::Int(1, i32::MAX),
         Some("45000"),
-        "How long a member of the new group protocol may be silent, ms.",
+        "Session timeout for members that use the consumer group protocol (KIP-848).",
     )
     .fixed(),
     Def::new(
         "group.initial.rebalance.delay.ms",
         Kind::Int(0, i32::MAX),
         Some("3000"),
-        "How long the first rebalance of an empty group waits for more members, ms.",
+        "How long the first rebalance of an empty group waits for more members to join.",
     )
     .fixed(),
     Def::new(
         "group.max.session.timeout.ms",
         Kind::Int(1, i32::MAX),
         Some("1800000"),
-        "The longest session time-out that a member may ask for, ms.",
+        "Maximum session timeout that a classic group member may request.",
     )
     .fixed(),
     Def::new(
         "group.max.size",
         Kind::Int(1, i32::MAX),
         Some("2147483647"),
-        "The most members of a group.",
+        "Maximum number of members in a classic group.",
     )
     .fixed(),
     Def::new(
         "group.min.session.timeout.ms",
         Kind::Int(1, i32::MAX),
         Some("6000"),
-        "The shortest session time-out that a member may ask for, ms.",
+        "Minimum session timeout that a classic group member may request.",
     )
     .fixed(),
-    Def::new("group.share.delivery.count.limit", Kind::Int(2, 10), Some("5"), "Times that a share group is given a record.")
+    Def::new("group.share.delivery.count.limit", Kind::Int(2, 10), Some("5"), "Maximum number of delivery attempts for a record in a share group.")
         .support(NO_SHARE_GROUPS).fixed(),
-    Def::new("group.share.partition.max.record.locks", Kind::Int(100, 10_000), Some("2000"), "Records of a partition that a share group holds at a time.")
+    Def::new("group.share.partition.max.record.locks", Kind::Int(100, 10_000), Some("2000"), "Maximum number of record locks per share group partition.")
         .support(NO_SHARE_GROUPS).fixed(),
-    Def::new("group.share.record.lock.duration.ms", Kind::Int(1000, 3_600_000), Some("30000"), "How long a share group holds a record.")
+    Def::new("group.share.record.lock.duration.ms", Kind::Int(1000, 3_600_000), Some("30000"), "How long a share group locks an acquired record.")
         .support(NO_SHARE_GROUPS).fixed(),
-    Def::new("leader.imbalance.check.interval.seconds", Kind::Long(1, i64::MAX), Some("300"), "How often leadership is balanced.")
+    Def::new("leader.imbalance.check.interval.seconds", Kind::Long(1, i64::MAX), Some("300"), "How often leader imbalance is checked.")
         .support(NO_REPLICATION).fixed(),
     Def::new(
         "leader.replication.throttled.rate",
         Kind::Long(0, i64::MAX),
         Some("9223372036854775807"),
-        "Bytes a second that this broker gives to replicas that catch up, of those that a topic's \
-         leader.replication.throttled.replicas names.",
+        "Maximum bytes per second that this broker sends to out-of-sync followers of the partitions \
+         listed in a topic's leader.replication.throttled.replicas.",
     ),
     Def::new(
         "listener.security.protocol.map",
         Kind::Text,
         Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),
-        "Which protocol each listener name stands for, as NAME:PROTOCOL: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.",
+        "Maps listener names to security protocols, as NAME:PROTOCOL. The protocols are PLAINTEXT, SSL, \
+         SASL_PLAINTEXT and SASL_SSL.",
     )
     .fixed(),
     Def::new(
         "listeners",
         Kind::Text,
         Some("PLAINTEXT://127.0.0.1:9092"),
-        "Addresses to listen on, as NAME://host:port, comma-separated (a bare host:port is named PLAINTEXT). Without \
-         a host it is every interface, IPv4 and IPv6, and clients are told the machine's host name. Port 0 takes a \
-         free one. Kafka listens on every interface by default; here that must be asked for, as a server.properties \
-         without this setting does.",
+        "Comma-separated addresses to listen on, as NAME://host:port. The name defaults to PLAINTEXT. An \
+         empty host binds all IPv4 and IPv6 interfaces and advertises the machine's host name. Port 0 \
+         picks a free port. The default is loopback only, but with a server.properties file it is all \
+         interfaces, as in Kafka.",
     )
     .fixed(),
     Def::new(
         "log.cleaner.backoff.ms",
         LONG,
         Some("15000"),
-        "How long compaction rests when no log is due for it.",
+        "How long the log cleaner sleeps when no log needs compaction.",
     ),
     Def::new(
         "log.cleaner.dedupe.buffer.size",
         Kind::Long(1024 * 1024, i64::MAX),
         Some("134217728"),
-        "Memory for the keys of a round of compaction, in bytes, shared by all cores; 24 bytes a key. It is taken \
-         only while a round lasts, and no more of it than the round has records.",
+        "Memory for the log cleaner's offset maps across all cores, in bytes. Each key takes 24 bytes. \
+         The memory is allocated only during a compaction round, and only as much as the round's records \
+         need.",
     ),
-    Def::new("log.cleaner.delete.retention.ms", LONG, Some("86400000"), "Default of delete.retention.ms."),
-    Def::new("log.cleaner.enable", Kind::Bool, Some("true"), "Whether logs are compacted at all."),
+    Def::new("log.cleaner.delete.retention.ms", LONG, Some("86400000"), "Default for the topic setting delete.retention.ms."),
+    Def::new("log.cleaner.enable", Kind::Bool, Some("true"), "Whether log compaction is enabled."),
     Def::new(
         "log.cleaner.io.buffer.load.factor",
         Kind::Double(0.0, 1.0),
         Some("0.9"),
-        "How full the memory for keys may be.",
+        "Maximum load factor of the log cleaner's offset map.",
     ),
-    Def::new("log.cleaner.io.buffer.size", Kind::Int(0, i32::MAX), Some("524288"), "Memory for compaction's I/O.")
-        .support(Support::NoEffect("a core reads 512 KiB at a time, from its I/O pool")),
+    Def::new("log.cleaner.io.buffer.size", Kind::Int(0, i32::MAX), Some("524288"), "Memory for the log cleaner's I/O buffers.")
+        .support(Support::NoEffect("the log cleaner reads 512 KiB at a time into buffers from the core's I/O pool")),
     Def::new(
         "log.cleaner.io.max.bytes.per.second",
         Kind::Double(1.0, f64::MAX),
         Some("1.7976931348623157E308"),
-        "Bytes a second that compaction reads and writes at most, on all cores together.",
+        "Maximum bytes per second that the log cleaner reads and writes, across all cores.",
     ),
-    Def::new("log.cleaner.max.compaction.lag.ms", Kind::Long(1, i64::MAX), Some("9223372036854775807"), "Default of max.compaction.lag.ms."),
-    Def::new("log.cleaner.min.cleanable.ratio", Kind::Double(0.0, 1.0), Some("0.5"), "Default of min.cleanable.dirty.ratio."),
-    Def::new("log.cleaner.min.compaction.lag.ms", LONG, Some("0"), "Default of min.compaction.lag.ms."),
-    Def::new("log.cleaner.threads", Kind::Int(0, i32::MAX), Some("1"), "Threads that compact.")
+    Def::new("log.cleaner.max.compaction.lag.ms", Kind::Long(1, i64::MAX), Some("9223372036854775807"), "Default for the topic setting max.compaction.lag.ms."),
+    Def::new("log.cleaner.min.cleanable.ratio", Kind::Double(0.0, 1.0), Some("0.5"), "Default for the topic setting min.cleanable.dirty.ratio."),
+    Def::new("log.cleaner.min.compaction.lag.ms", LONG, Some("0"), "Default for the topic setting min.compaction.lag.ms."),
+    Def::new("log.cleaner.threads", Kind::Int(0, i32::MAX), Some("1"), "Number of log cleaner threads.")
         .support(OWN_THREADS),
-    Def::new("log.cleanup.policy", Kind::List(&["delete", "compact"]), Some("delete"), "Default of cleanup.policy."),
-    Def::new("log.dir", Kind::Text, Some("data"), "Another name of log.dirs.")
+    Def::new("log.cleanup.policy", Kind::List(&["delete", "compact"]), Some("delete"), "Default for the topic setting cleanup.policy."),
+    Def::new("log.dir", Kind::Text, Some("data"), "Alias of log.dirs.")
         .fixed()
         .refuse(refuse_two_directories)
         .other_name_of("log.dirs"),
-    Def::new("log.dirs", Kind::Text, Some("data"), "The data directory.").fixed().refuse(refuse_two_directories),
+    Def::new("log.dirs", Kind::Text, Some("data"), "The data directory. Only one is supported.").fixed().refuse(refuse_two_directories),
     Def::new(
         "log.flush.interval.messages",
         Kind::Long(1, i64::MAX),
         Some("1"),
-        "Default of flush.messages. 1 here (Kafka's is no limit): acknowledged means flushed to disk.",
+        "Default for the topic setting flush.messages. With 1, records are flushed to disk before they \
+         are acknowledged. Kafka's default is unlimited.",
     ),
-    Def::new("log.flush.interval.ms", LONG, None, "Default of flush.ms."),
-    Def::new("log.index.interval.bytes", Kind::Int(0, i32::MAX), Some("4096"), "Default of index.interval.bytes."),
-    Def::new("log.index.size.max.bytes", Kind::Int(4, i32::MAX), Some("10485760"), "Default of segment.index.bytes."),
-    Def::new("log.local.retention.bytes", Kind::Long(-2, i64::MAX), Some("-2"), "Default of local.retention.bytes.")
+    Def::new("log.flush.interval.ms", LONG, None, "Default for the topic setting flush.ms."),
+    Def::new("log.index.interval.bytes", Kind::Int(0, i32::MAX), Some("4096"), "Default for the topic setting index.interval.bytes."),
+    Def::new("log.index.size.max.bytes", Kind::Int(4, i32::MAX), Some("10485760"), "Default for the topic setting segment.index.bytes."),
+    Def::new("log.local.retention.bytes", Kind::Long(-2, i64::MAX), Some("-2"), "Default for the topic setting local.retention.bytes.")
         .support(NO_TIERING),
-    Def::new("log.local.retention.ms", Kind::Long(-2, i64::MAX), Some("-2"), "Default of local.retention.ms.")
+    Def::new("log.local.retention.ms", Kind::Long(-2, i64::MAX), Some("-2"), "Default for the topic setting local.retention.ms.")
         .support(NO_TIERING),
     Def::new(
         "log.message.timestamp.after.max.ms",
         LONG,
         Some("3600000"),
-        "Default of message.timestamp.after.max.ms.",
+        "Default for the topic setting message.timestamp.after.max.ms.",
     ),
     Def::new(
         "log.message.timestamp.before.max.ms",
         LONG,
         Some(LONG_MAX),
-        "Default of message.timestamp.before.max.ms.",
+        "Default for the topic setting message.timestamp.before.max.ms.",
     ),
     Def::new(
         "log.message.timestamp.type",
         Kind::Choice(&["CreateTime", "LogAppendTime"]),
         Some("CreateTime"),
-        "Default of message.timestamp.type.",
+        "Default for the topic setting message.timestamp.type.",
     ),
-    Def::new("log.preallocate", Kind::Bool, Some("false"), "Default of preallocate.")
-        .support(Support::NoEffect("segments are allocated in steps as they grow")),
-    Def::new("log.retention.bytes", Kind::Long(-1, i64::MAX), Some("-1"), "Default of retention.bytes."),
+    Def::new("log.preallocate", Kind::Bool, Some("false"), "Default for the topic setting preallocate.")
+        .support(Support::NoEffect("segment files are allocated incrementally as they grow")),
+    Def::new("log.retention.bytes", Kind::Long(-1, i64::MAX), Some("-1"), "Default for the topic setting retention.bytes."),
     Def::new(
         "log.retention.check.interval.ms",
         Kind::Long(1, i64::MAX),
         Some("300000"),
-        "How often retention looks for segments to delete.",
+        "How often retention checks for segments to delete.",
     )
     .fixed(),
-    Def::new("log.retention.hours", HOURS, Some("168"), "Default of retention.ms, in hours; the minutes and ms go first.")
+    Def::new("log.retention.hours", HOURS, Some("168"), "Default for the topic setting retention.ms, in hours. log.retention.ms and log.retention.minutes \
+        take precedence.")
         .fixed(),
-    Def::new("log.retention.minutes", HOURS, None, "Default of retention.ms, in minutes; the ms go first.").fixed(),
-    Def::new("log.retention.ms", Kind::Long(-1, i64::MAX), None, "Default of retention.ms."),
-    Def::new("log.roll.hours", Kind::Int(1, i32::MAX), Some("168"), "Default of segment.ms, in hours; the ms go first.")
+    Def::new("log.retention.minutes", HOURS, None, "Default for the topic setting retention.ms, in minutes. log.retention.ms takes precedence.").fixed(),
+    Def::new("log.retention.ms", Kind::Long(-1, i64::MAX), None, "Default for the topic setting retention.ms."),
+    Def::new("log.roll.hours", Kind::Int(1, i32::MAX), Some("168"), "Default for the topic setting segment.ms, in hours. log.roll.ms takes precedence.")
         .fixed(),
-    Def::new("log.roll.jitter.hours", Kind::Int(0, i32::MAX), Some("0"), "Default of segment.jitter.ms, in hours.")
+    Def::new("log.roll.jitter.hours", Kind::Int(0, i32::MAX), Some("0"), "Default for the topic setting segment.jitter.ms, in hours.")
         .fixed(),
-    Def::new("log.roll.jitter.ms", LONG, None, "Default of segment.jitter.ms."),
-    Def::new("log.roll.ms", Kind::Long(1, i64::MAX), None, "Default of segment.ms."),
-    Def::new("log.segment.bytes", Kind::Int(1024 * 1024, i32::MAX), Some("1073741824"), "Default of segment.bytes."),
-    Def::new("log.segment.delete.delay.ms", LONG, Some("60000"), "Default of file.delete.delay.ms."),
+    Def::new("log.roll.jitter.ms", LONG, None, "Default for the topic setting segment.jitter.ms."),
+    Def::new("log.roll.ms", Kind::Long(1, i64::MAX), None, "Default for the topic setting segment.ms."),
+    Def::new("log.segment.bytes", Kind::Int(1024 * 1024, i32::MAX), Some("1073741824"), "Default for the topic setting segment.bytes."),
+    Def::new("log.segment.delete.delay.ms", LONG, Some("60000"), "Default for the topic setting file.delete.delay.ms."),
     Def::new(
         "max.connection.creation.rate",
         Kind::Int(0, i32::MAX),
         Some("2147483647"),
-        "The most new connections of clients per second. Those above it wait for up to a second, or are closed.",
+        "Maximum number of new client connections per second. Excess connections are delayed for up to \
+         one second or closed.",
     ),
-    Def::new("max.connections", Kind::Int(1, i32::MAX), Some("2147483647"), "The most connections at one time. listener.name.NAME.max.connections also limits one listener."),
+    Def::new("max.connections", Kind::Int(1, i32::MAX), Some("2147483647"), "Maximum number of concurrent connections. Use listener.name.NAME.max.connections to also limit a \
+        single listener."),
     Def::new(
         "max.connections.per.ip",
         // None at all would keep out whoever wants to change it back.
         Kind::Int(1, i32::MAX),
         Some("2147483647"),
-        "The most connections from one address at one time.",
+        "Maximum number of concurrent connections from one IP address.",
     ),
     Def::new(
         "max.connections.per.ip.overrides",
@@ -389,86 +400,88 @@ pub(super) const DEFS: &[Def] = &[
         "max.decompressed.message.bytes",
         Kind::Int(1, 2_147_483_639),
         Some("2147483639"),
-        "Default of the topic setting of the same name.",
+        "Default for the topic setting max.decompressed.message.bytes.",
     ),
     Def::new(
         "max.incremental.fetch.session.cache.slots",
         Kind::Int(0, i32::MAX),
         Some("1000"),
-        "The most incremental fetch sessions (KIP-227), shared by the cores. A client beyond them fetches without one.",
+        "Maximum number of incremental fetch sessions (KIP-227) across all cores. Further clients fetch \
+         without a session.",
     )
     .fixed(),
     Def::new(
         "message.max.bytes",
         Kind::Int(0, i32::MAX),
         Some("1048588"),
-        "Default of max.message.bytes.",
+        "Default for the topic setting max.message.bytes.",
     ),
     Def::new(
         "min.insync.replicas",
         Kind::Int(1, i16::MAX as i32),
         Some("1"),
-        "Default of the topic setting of the same name.",
+        "Default for the topic setting min.insync.replicas.",
     ),
-    Def::new("node.id", Kind::Int(0, NODE_ID_MAX), Some("1"), "This broker's id in its cluster.").fixed(),
-    Def::new("num.io.threads", Kind::Int(1, i32::MAX), Some("8"), "Threads that serve requests.")
+    Def::new("node.id", Kind::Int(0, NODE_ID_MAX), Some("1"), "This broker's ID, which must be unique in the cluster.").fixed(),
+    Def::new("num.io.threads", Kind::Int(1, i32::MAX), Some("8"), "Number of request handler threads.")
         .support(OWN_THREADS),
-    Def::new("num.network.threads", Kind::Int(1, i32::MAX), Some("3"), "Threads that receive and send.")
+    Def::new("num.network.threads", Kind::Int(1, i32::MAX), Some("3"), "Number of network threads.")
         .support(OWN_THREADS),
-    Def::new("num.partitions", Kind::Int(1, i32::MAX), Some("1"), "Partitions of a topic created without a count.")
+    Def::new("num.partitions", Kind::Int(1, i32::MAX), Some("1"), "Default number of partitions for new topics.")
         .fixed(),
-    Def::new("num.recovery.threads.per.data.dir", Kind::Int(1, i32::MAX), Some("2"), "Threads that recover logs after a crash.")
+    Def::new("num.recovery.threads.per.data.dir", Kind::Int(1, i32::MAX), Some("2"), "Number of threads that recover logs after a crash.")
         .support(Support::NoEffect("each core recovers its own journal")),
-    Def::new("num.replica.fetchers", Kind::Int(1, i32::MAX), Some("1"), "Connections that replicate from each broker.")
+    Def::new("num.replica.fetchers", Kind::Int(1, i32::MAX), Some("1"), "Number of replica fetchers per source broker.")
         .support(NO_REPLICATION),
     Def::new(
         "offset.metadata.max.bytes",
         Kind::Int(0, i32::MAX),
         Some("4096"),
-        "The longest text beside a committed offset, bytes.",
+        "Maximum size of the metadata string in an offset commit.",
     )
     .fixed(),
     Def::new(
         "offsets.retention.check.interval.ms",
         Kind::Long(1, i64::MAX),
         Some("600000"),
-        "How often committed offsets are looked through for those that are no longer kept, ms.",
+        "How often to check for expired committed offsets.",
     )
     .fixed(),
     Def::new(
         "offsets.retention.minutes",
         Kind::Int(1, i32::MAX),
         Some("10080"),
-        "How long committed offsets outlive the last use of their group.",
+        "How long committed offsets are retained after their group was last used.",
     )
     .fixed(),
     Def::new(
         "offsets.topic.num.partitions",
         Kind::Int(1, 10_000),
         Some("50"),
-        "Partitions of __consumer_offsets; counts only when the topic is created.",
+        "Number of partitions of __consumer_offsets. Applies only when the topic is created.",
     )
     .fixed(),
     Def::new(
         "offsets.topic.replication.factor",
         Kind::Short(1, i16::MAX),
         Some("3"),
-        "Replicas of __consumer_offsets; as many as there are live brokers if those are fewer. Counts only when \
-         the topic is created.",
+        "Replication factor of __consumer_offsets, capped at the number of live brokers. Applies only \
+         when the topic is created.",
     )
     .fixed(),
     Def::new(
         "offsets.topic.segment.bytes",
         Kind::Int(1 << 20, i32::MAX),
         Some("104857600"),
-        "segment.bytes of __consumer_offsets; counts only when the topic is created.",
+        "Segment size of __consumer_offsets. Applies only when the topic is created.",
     )
     .fixed(),
     Def::new(
         "process.roles",
         Kind::List(&["broker", "controller"]),
         Some("broker,controller"),
-        "What this process is. Every broker is its own controller, so it must name broker.",
+        "Roles of this process. The list must include broker: every broker is also a controller, and \
+         there are no dedicated controllers.",
     )
     .fixed()
     .refuse(refuse_no_broker),
@@ -476,9 +489,9 @@ pub(super) const DEFS: &[Def] = &[
         "producer.id.expiration.ms",
         Kind::Int(1, i32::MAX),
         Some("86400000"),
-        "How long an idle idempotent producer's sequence numbers are remembered.",
+        "How long the sequence numbers of an idle idempotent producer are retained.",
     ),
-    Def::new("replica.fetch.max.bytes", Kind::Int(0, i32::MAX), Some("1048576"), "Bytes of a partition that replication reads at a time.")
+    Def::new("replica.fetch.max.bytes", Kind::Int(0, i32::MAX), Some("1048576"), "Maximum bytes per partition in a replica fetch.")
         .support(NO_REPLICATION).fixed(),
     Def::new(
         "replica.lag.time.max.ms",
@@ -492,83 +505,86 @@ pub(super) const DEFS: &[Def] = &[
         "replica.selector.class",
         Kind::Text,
         None,
-        "Chooses the replica that consumers read from: with org.apache.kafka.common.replica.RackAwareReplicaSelector those that tell \
-         their rack (client.rack) are sent to a replica in it that is in sync. With any other they read from the leader.",
+        "Selects the replica that consumers fetch from. With \
+         org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers that set client.rack are \
+         redirected to an in-sync replica in their rack. With any other value they fetch from the \
+         leader.",
     )
     .fixed(),
-    Def::new("socket.receive.buffer.bytes", Kind::Int(-1, i32::MAX), Some("102400"), "The kernel's receive buffer of a connection. -1: its default.")
+    Def::new("socket.receive.buffer.bytes", Kind::Int(-1, i32::MAX), Some("102400"), "Socket receive buffer size (SO_RCVBUF). -1 uses the kernel's default.")
         .support(KERNEL_BUFFERS).fixed(),
     Def::new(
         "socket.request.max.bytes",
         Kind::Int(1, i32::MAX),
         Some("104857600"),
-        "The largest request accepted; a larger one closes its connection.",
+        "Maximum request size. The broker closes a connection that sends a larger request.",
     )
     .fixed(),
-    Def::new("socket.send.buffer.bytes", Kind::Int(-1, i32::MAX), Some("102400"), "The kernel's send buffer of a connection. -1: its default.")
+    Def::new("socket.send.buffer.bytes", Kind::Int(-1, i32::MAX), Some("102400"), "Socket send buffer size (SO_SNDBUF). -1 uses the kernel's default.")
         .support(KERNEL_BUFFERS).fixed(),
     Def::new(
         "transaction.max.timeout.ms",
         Kind::Int(1, i32::MAX),
         Some("900000"),
-        "The longest time that a producer may ask for its transactions.",
+        "Maximum transaction timeout that a producer may request.",
     )
     .fixed(),
     Def::new(
         "transaction.partition.verification.enable",
         Kind::Bool,
         Some("true"),
-        "Asks the coordinator of an older client's transaction whether a partition is part of it before its first batch \
-         is taken there (KIP-890).",
+        "Whether to verify with the coordinator that a partition belongs to an older client's \
+         transaction before appending the transaction's first batch (KIP-890).",
     ),
     Def::new(
         "transaction.remove.expired.transaction.cleanup.interval.ms",
         Kind::Int(1, i32::MAX),
         Some("3600000"),
-        "How often transactional ids are looked through for those that are no longer kept, ms.",
+        "How often to check for expired transactional IDs.",
     )
     .fixed(),
     Def::new(
         "transaction.state.log.min.isr",
         Kind::Int(1, i32::MAX),
         Some("2"),
-        "min.insync.replicas of __transaction_state; all its replicas where it has fewer. Counts only when the topic is \
-         created.",
+        "min.insync.replicas of __transaction_state, capped at its replication factor. Applies only when \
+         the topic is created.",
     )
     .fixed(),
     Def::new(
         "transaction.state.log.num.partitions",
         Kind::Int(1, i32::MAX),
         Some("50"),
-        "Partitions of __transaction_state, 10,000 at most; counts only when the topic is created.",
+        "Number of partitions of __transaction_state, capped at 10,000. Applies only when the topic is created.",
     )
     .fixed(),
     Def::new(
         "transaction.state.log.replication.factor",
         Kind::Short(1, i16::MAX),
         Some("3"),
-        "Replicas of __transaction_state; as many as there are live brokers if those are fewer. Counts only when the \
-         topic is created.",
+        "Replication factor of __transaction_state, capped at the number of live brokers. Applies only \
+         when the topic is created.",
     )
     .fixed(),
     Def::new(
         "transaction.state.log.segment.bytes",
         Kind::Int(1, i32::MAX),
         Some("104857600"),
-        "segment.bytes of __transaction_state, at least 1 MiB; counts only when the topic is created.",
+        "Segment size of __transaction_state. Values below 1 MiB count as 1 MiB. Applies only when the \
+         topic is created.",
     )
     .fixed(),
     Def::new(
         "transactional.id.expiration.ms",
         Kind::Int(1, i32::MAX),
         Some("604800000"),
-        "How long a transactional id is remembered that nobody uses, ms.",
+        "How long an unused transactional ID is retained.",
     )
     .fixed(),
     Def::new(
         "unclean.leader.election.enable",
         Kind::Bool,
         Some("false"),
-        "Default of the topic setting of the same name.",
+        "Default for the topic setting unclean.leader.election.enable.",
     ),
 ];

@@ -270,7 +270,8 @@ impl Def {
             return Ok(());
         }
         let start: String = value.chars().take(32).collect();
-        let reason = format!("{} bytes are more than the {VALUE_BYTES_MAX} allowed", value.len());
+        let reason =
+            format!("the value is {} bytes long, more than the {VALUE_BYTES_MAX} allowed", value.len());
         Err(ConfigError::new(self.name, &format!("{start}…"), reason))
     }
 }

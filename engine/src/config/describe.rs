@@ -100,8 +100,10 @@ impl Described {
 pub(super) fn documentation(def: &Def) -> String {
     match def.support {
         Support::Works => def.doc.to_owned(),
-        Support::NoEffect(why) if def.doc.is_empty() => format!("Kept and reported, without effect: {why}."),
-        Support::NoEffect(why) => format!("{} Kept and reported, without effect: {why}.", def.doc),
-        Support::Dropped => format!("{} Kafka dropped it; accepted from old tools, without effect.", def.doc),
+        Support::NoEffect(why) if def.doc.is_empty() => format!("Accepted without effect: {why}."),
+        Support::NoEffect(why) => format!("{} Accepted without effect: {why}.", def.doc),
+        Support::Dropped => {
+            format!("{} Removed from Kafka; accepted without effect for older tools.", def.doc)
+        }
     }
 }

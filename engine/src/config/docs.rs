@@ -1,5 +1,6 @@
-//! The documentation page of all settings, in Markdown.
+//! Generates the settings reference, `docs/reference/settings.md`.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use super::def::{Def, Support};
@@ -9,36 +10,48 @@ use super::{broker, own_group, topic};
 const INTRO: &str = "\
 # Settings
 
-Names, types and meanings are Kafka's; defaults too, except where the text says so. Settings that Kafka has no name for
-stand in a table of their own.
+Ringlog uses Kafka's setting names, types and meanings. Defaults also match Kafka's unless the description says
+otherwise. This page is generated from the definitions in `engine/src/config`.
 
-A broker takes a setting from these places, the strongest first:
+- [Broker settings](#broker-settings)
+- [Ringlog-specific broker settings](#ringlog-specific-broker-settings)
+- [Topic settings](#topic-settings)
+- [Group settings](#group-settings)
+- [Ignored settings](#ignored-settings)
 
-| from | spelled | |
-|---|---|---|
-| a flag | `--data`, `--listen`, `--cores` | stand for `log.dirs`, `listeners`, `server.cores` |
-| `--set` | `--set num.partitions=4` | any name below |
-| the environment | `RINGLOG_NUM_PARTITIONS=4`, `RINGLOG_MEMORY_POOL_BYTES=67108864` | any name below, with `_` for what joins \
-its words; `RINGLOG_KAFKA__NUM_PARTITIONS` and `RINGLOG_MEMORY__POOL_BYTES` too |
-| a file | `--config ringlog.toml`, `--config server.properties` | TOML with Kafka's names under `[kafka]`, or a file \
-of Kafka's own |
+## Sources and precedence
 
-`ringlog serve --list-settings` prints them all with the values that hold and where those come from.
+A broker reads its settings from these sources, highest precedence first:
 
-A `server.properties` is taken as it is. What has no effect here is named in one warning at the start, unknown names
-too; what asks for a plug-in in Java is refused. Settings of encryption and logins (`ssl.*`, `sasl.*`) may be set for one listener \
-alone, as
-`listener.name.NAME.ssl.keystore.location`. Without `listeners` such a broker listens on every
-interface, port 9092, as Kafka does. Listeners in `controller.listener.names` are not opened.
+1. Dynamic changes, made on a running broker with `ringlog config set broker NAME=VALUE` or `kafka-configs`. These are
+   allowed for the settings marked *Dynamic* below.
+2. The flags `--data`, `--listen` and `--cores`, which set `log.dirs`, `listeners` and `server.cores`.
+3. `--set NAME=VALUE`, for example `--set num.partitions=4`.
+4. `RINGLOG_` environment variables. Write the name in upper case with underscores, as in `RINGLOG_NUM_PARTITIONS=4`.
+   The forms `RINGLOG_KAFKA__NUM_PARTITIONS` and `RINGLOG_MEMORY__POOL_BYTES` also work.
+5. The environment variables of Kafka's container images, such as `KAFKA_NUM_PARTITIONS` or `KAFKA_CFG_NUM_PARTITIONS`.
+6. The file given with `--config`: either a Kafka `server.properties`, or a TOML file with Kafka's settings under `[kafka]`.
 
-The environment of Kafka's container images (`KAFKA_NUM_PARTITIONS=4`, `KAFKA_CFG_NUM_PARTITIONS=4`) is taken too, below our
-own.
+`ringlog serve --list-settings` prints the effective value and the source of every setting.
 
-Settings marked *at run time* can be altered while the broker runs (`ringlog config set broker NAME=VALUE`,
-`kafka-configs`), and stand above all of the above.
+To apply an `ssl.*` or `sasl.*` setting to a single listener, add the listener's prefix, as in
+`listener.name.NAME.ssl.keystore.location`.
+
+## Using a Kafka server.properties file
+
+The broker lists the file's ignored and unknown settings in one warning at startup. It refuses to start if a setting
+requires a Java plug-in. If the file does not set `listeners`, the broker listens on port 9092 of all interfaces, as
+Kafka does. Listeners named in `controller.listener.names` do not serve clients.
 ";
 
-/// The whole page: broker settings, ours, topic settings and group settings, then what changes nothing.
+const IGNORED_INTRO: &str = "
+## Ignored settings
+
+These settings have no effect. Ringlog accepts and reports them so that Kafka's configuration files and tools keep
+working. They are grouped by the reason.
+";
+
+/// Renders the page as Markdown.
 #[must_use]
 pub fn page() -> String {
     let mut out = INTRO.to_owned();
@@ -49,24 +62,39 @@ pub fn page() -> String {
 fn write(out: &mut String) -> fmt::Result {
     let ours = broker::of_our_own();
     let is_ours = |def: &&Def| ours.iter().any(|own| own.name == def.name);
-    let of_broker = broker::defs().iter().copied().filter(|def| !is_ours(def));
-    let (works, idle): (Vec<&Def>, Vec<&Def>) = of_broker.partition(|def| def.support == Support::Works);
-    let at_run_time = ("at run time", |def: &Def| if def.dynamic { "yes".to_owned() } else { String::new() });
-    let wide = ("broker-wide name", |def: &Def| {
+    let kafka: Vec<&Def> = broker::defs().iter().copied().filter(|def| !is_ours(def)).collect();
+    let topics: Vec<&Def> = topic::DEFS.iter().collect();
+    let groups: Vec<&Def> = own_group::DEFS.iter().collect();
+    let dynamic = ("Dynamic", |def: &Def| if def.dynamic { "yes".to_owned() } else { String::new() });
+    let inherited = ("Inherits from", |def: &Def| {
         def.synonyms.iter().map(|s| format!("`{}`", s.name)).collect::<Vec<_>>().join(", ")
     });
-    table(out, "Broker settings", &works, at_run_time)?;
-    table(out, "Broker settings of our own", &ours.iter().collect::<Vec<_>>(), at_run_time)?;
-    table(out, "Topic settings", &topic::DEFS.iter().collect::<Vec<_>>(), wide)?;
-    table(out, "Group settings", &own_group::DEFS.iter().collect::<Vec<_>>(), wide)?;
-    writeln!(
-        out,
-        "\n## Broker settings without effect\n\nThey are kept and reported, so that files and tools of Kafka work.\n\n\
-         | name | default | why |\n|---|---|---|"
-    )?;
-    for def in idle {
-        let Support::NoEffect(why) = def.support else { continue };
-        writeln!(out, "| `{}` | {} | {why} |", def.name, default(def))?;
+    table(out, "Broker settings", &kafka, dynamic)?;
+    table(out, "Ringlog-specific broker settings", &ours.iter().collect::<Vec<_>>(), dynamic)?;
+    table(out, "Topic settings", &topics, inherited)?;
+    table(out, "Group settings", &groups, inherited)?;
+    out.push_str(IGNORED_INTRO);
+    list_ignored(out, "broker", broker::defs())?;
+    list_ignored(out, "topic", &topics)?;
+    list_ignored(out, "group", &groups)
+}
+
+/// Lists the settings that have no effect, with one bullet per reason.
+fn list_ignored(out: &mut String, scope: &str, defs: &[&Def]) -> fmt::Result {
+    let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for def in defs {
+        let reason = match def.support {
+            Support::Works => continue,
+            Support::NoEffect(reason) => reason,
+            Support::Dropped => "removed from Kafka",
+        };
+        let (first, rest) = reason.split_at(1);
+        let reason = format!("{}{rest}", first.to_uppercase());
+        by_reason.entry(reason).or_default().push(format!("`{}`", def.name));
+    }
+    writeln!(out, "\n### Ignored {scope} settings\n")?;
+    for (reason, names) in by_reason {
+        writeln!(out, "- **{reason}:** {}", names.join(", "))?;
     }
     Ok(())
 }
@@ -87,9 +115,9 @@ fn table(
 ) -> fmt::Result {
     writeln!(
         out,
-        "\n## {title}\n\n| name | type | default | range | {column} | meaning |\n|---|---|---|---|---|---|"
+        "\n## {title}\n\n| Name | Type | Default | Valid values | {column} | Description |\n|---|---|---|---|---|---|"
     )?;
-    for def in defs {
+    for def in defs.iter().filter(|def| def.support == Support::Works) {
         writeln!(
             out,
             "| `{}` | {:?} | {} | {} | {} | {} |",

@@ -30,15 +30,20 @@ pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
         let (lacks, advice) =
             match (own.protocol.has_logins() || is_mutual(&own.tls), own.protocol.is_encrypted()) {
                 (true, true) => continue,
-                (true, false) => {
-                    ("encryption", "records and logins can be read on their way: make it SASL_SSL")
-                }
-                (false, _) if security.authorizes => {
-                    ("authentication", "whoever reaches it may do what User:ANONYMOUS may: make it SASL_SSL")
-                }
-                (false, _) => {
-                    ("authentication", "whoever reaches it reads and deletes everything: make it SASL_SSL")
-                }
+                (true, false) => (
+                    "encryption",
+                    "records and credentials can be read in transit; switch the listener to SASL_SSL",
+                ),
+                (false, _) if security.authorizes => (
+                    "authentication",
+                    "any client that can connect has the permissions of User:ANONYMOUS; switch the \
+                        listener to SASL_SSL",
+                ),
+                (false, _) => (
+                    "authentication",
+                    "any client that can connect can read and delete all data; switch the listener to \
+                        SASL_SSL",
+                ),
             };
         found.push(Exposure { port: listener.to_string(), lacks, advice });
     }
@@ -47,13 +52,16 @@ pub fn exposures(settings: &BrokerSettings) -> Vec<Exposure> {
     found.extend(between.map(|peers| Exposure {
         port: format!("interbroker.listen={}", peers.listen.address()),
         lacks: "encryption",
-        advice: "records can be read and changed on their way between brokers: see `ringlog cluster certs`",
+        advice: "records can be read and modified in transit between brokers; enable TLS with `ringlog \
+            cluster certs`",
     }));
     let admin = settings.given("admin.listen").and_then(|given| peers::address(&given.value));
-    found.extend(admin.filter(|at| !at.ip().is_loopback() && !is_mutual(&security.admin)).map(|at| Exposure {
+    found
+        .extend(admin.filter(|at| !at.ip().is_loopback() && !is_mutual(&security.admin)).map(|at| Exposure {
         port: format!("admin.listen={at}"),
         lacks: "authentication",
-        advice: "whoever reaches it sees all topics and groups, and can accept a clock that jumped: set admin.ssl.truststore.location",
+        advice: "any client that can connect can list all topics and groups and confirm a clock jump; set \
+            admin.ssl.truststore.location to require client certificates",
     }));
     found
 }

@@ -2,9 +2,9 @@
 
 use super::def::{Def, Kind, Support, Synonym};
 
-const ASSIGNED_AT_ONCE: Support = Support::NoEffect("a group is assigned anew at once");
-const SHARE_GROUPS: Support = Support::NoEffect("share groups do not exist yet");
-const STREAMS_GROUPS: Support = Support::NoEffect("streams groups do not exist yet");
+const ASSIGNED_AT_ONCE: Support = Support::NoEffect("group assignments are recomputed immediately");
+const SHARE_GROUPS: Support = Support::NoEffect("share groups are not supported");
+const STREAMS_GROUPS: Support = Support::NoEffect("streams groups are not supported");
 
 const fn kept(
     name: &'static str,
@@ -33,7 +33,7 @@ pub static DEFS: &[Def] = &[
         "consumer.assignment.interval.ms",
         int(0),
         Some("1000"),
-        "How long a group of the new protocol waits between two assignments, ms.",
+        "Minimum time between two assignments in the consumer group protocol (KIP-848).",
     )
     .synonyms(named!("group.consumer.assignment.interval.ms"))
     .support(ASSIGNED_AT_ONCE),
@@ -41,7 +41,7 @@ pub static DEFS: &[Def] = &[
         "consumer.heartbeat.interval.ms",
         int(1),
         Some("5000"),
-        "How often members of the group are told to call in the new group protocol, ms. Between \
+        "The group's heartbeat interval in the consumer group protocol (KIP-848). Must be between \
          group.consumer.min.heartbeat.interval.ms and group.consumer.max.heartbeat.interval.ms.",
     )
     .synonyms(named!("group.consumer.heartbeat.interval.ms")),
@@ -49,7 +49,7 @@ pub static DEFS: &[Def] = &[
         "consumer.session.timeout.ms",
         int(1),
         Some("45000"),
-        "How long a member of the group may be silent in the new group protocol, ms. Between \
+        "The group's session timeout in the consumer group protocol (KIP-848). Must be between \
          group.consumer.min.session.timeout.ms and group.consumer.max.session.timeout.ms.",
     )
     .synonyms(named!("group.consumer.session.timeout.ms")),

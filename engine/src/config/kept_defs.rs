@@ -3,28 +3,31 @@
 
 use super::def::{Def, Kind, Support};
 
-const ABORTED_IN_TIME: Support = Support::NoEffect("a transaction is aborted as soon as its time is over");
+const ABORTED_IN_TIME: Support = Support::NoEffect("a transaction is aborted as soon as it times out");
 const ADDED_AT_ONCE: Support =
-    Support::NoEffect("a partition is added as soon as the transaction before is over");
-const ASSIGNED_AT_ONCE: Support = Support::NoEffect("a group is assigned anew at once");
-const CHECKPOINTS: Support = Support::NoEffect("the journals say what is flushed");
-const GROUPS: Support = Support::NoEffect("each core keeps what it coordinates in its own memory");
-const METRICS: Support = Support::NoEffect("metrics are read from admin.listen");
-const ONE_DIRECTORY: Support = Support::NoEffect("there is one data directory");
-const ONE_NODE: Support = Support::NoEffect("brokers keep their metadata in a way of their own");
+    Support::NoEffect("a partition is added to a transaction as soon as the previous transaction completes");
+const ASSIGNED_AT_ONCE: Support = Support::NoEffect("group assignments are recomputed immediately");
+const CHECKPOINTS: Support = Support::NoEffect("the journals record which data has been flushed");
+const GROUPS: Support = Support::NoEffect("coordinators run on the broker's cores and have no such options");
+const METRICS: Support = Support::NoEffect("metrics are served over HTTP at admin.listen");
+const ONE_DIRECTORY: Support = Support::NoEffect("there is only one data directory");
+const ONE_NODE: Support =
+    Support::NoEffect("Ringlog has its own metadata quorum and log, to which KRaft's tuning does not apply");
 const PEERS: Support = Support::NoEffect(
-    "brokers connect at interbroker.listen, but a cluster does not start unless that port has the protection requested here",
+    "brokers always connect through interbroker.listen, but refuse to start if that port lacks the \
+     requested encryption or authentication",
 );
-const PURGATORY: Support = Support::NoEffect("what waits is forgotten when it is answered");
-const QUEUES: Support = Support::NoEffect("net.receive_bytes bounds what waits");
-const QUOTAS: Support = Support::NoEffect("what is taken is spread evenly, without windows");
-const REPLICATION: Support = Support::NoEffect("replication does not heed it yet");
-const SECURITY: Support = Support::NoEffect("it belongs to Java, to Kerberos or to what does not exist here");
-const SHARE_GROUPS: Support = Support::NoEffect("share groups do not exist yet");
-const STREAMS_GROUPS: Support = Support::NoEffect("streams groups do not exist yet");
-const TIERING: Support = Support::NoEffect("tiered storage does not exist yet");
+const PURGATORY: Support = Support::NoEffect("delayed requests are removed as soon as they complete");
+const QUEUES: Support = Support::NoEffect("queued requests are limited by net.receive_bytes");
+const QUOTAS: Support = Support::NoEffect("quotas are enforced continuously, without sampling windows");
+const REPLICATION: Support = Support::NoEffect("this aspect of replication is not configurable");
+const SECURITY: Support =
+    Support::NoEffect("specific to Java, Kerberos or a security feature that Ringlog does not have");
+const SHARE_GROUPS: Support = Support::NoEffect("share groups are not supported");
+const STREAMS_GROUPS: Support = Support::NoEffect("streams groups are not supported");
+const TIERING: Support = Support::NoEffect("tiered storage is not supported");
 const TWO_PHASES: Support =
-    Support::NoEffect("transactions of other systems cannot include those of a producer yet");
+    Support::NoEffect("two-phase commit with an external transaction coordinator is not supported");
 
 const fn kept(name: &'static str, kind: Kind, default: Option<&'static str>, why: Support) -> Def {
     Def::new(name, kind, default, "").support(why).fixed()

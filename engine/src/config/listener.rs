@@ -123,7 +123,7 @@ pub(super) fn parse_listeners(value: &str, controllers: &str) -> Result<Vec<List
     let complete: Vec<String> = list_items(value).map(completed).collect();
     let listeners = without(controllers, parse_list("listeners", &complete.join(","))?);
     if listeners.is_empty() {
-        let reason = "it names only listeners of controllers; clients need one too";
+        let reason = "it lists only controller listeners; add a listener for clients";
         return Err(ConfigError::new("listeners", value, reason));
     }
     for (i, a) in listeners.iter().enumerate() {
@@ -145,14 +145,14 @@ pub(super) fn parse_advertised(
     let told = without(controllers, value.map_or(Ok(Vec::new()), |v| parse_list(SETTING, v))?);
     let refuse = |reason: String| ConfigError::new(SETTING, value.unwrap_or_default(), reason);
     if let Some(stray) = told.iter().find(|t| listeners.iter().all(|l| l.name != t.name)) {
-        return Err(refuse(format!("{} is not among the listeners", stray.name)));
+        return Err(refuse(format!("{} is not defined in listeners", stray.name)));
     }
     let mut out = Vec::with_capacity(listeners.len());
     for listener in listeners {
         let advertised = told.iter().find(|t| t.name == listener.name).unwrap_or(listener);
         if advertised.is_wildcard() {
             return Err(refuse(format!(
-                "clients cannot connect to {}; set {SETTING}={}://<a host name they know>:{}",
+                "clients cannot connect to {}; set {SETTING}={}://<reachable host name>:{}",
                 advertised.host, listener.name, listener.port
             )));
         }

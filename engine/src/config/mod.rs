@@ -1,16 +1,19 @@
-//! Settings under Kafka's own names: one definition each, from which everything else follows.
+//! Broker, topic and group settings, under Kafka's names.
 //!
-//! A [`Def`] holds a setting's name, type, range, default and documentation. The parser, the
-//! answer to DescribeConfigs, the check of an alteration, `--list-settings` and the documentation page all read
-//! the same tables ([`topic::DEFS`], [`broker::defs`], [`own_group::DEFS`]), so they cannot disagree.
+//! A [`Def`] holds a setting's name, type, range, default and description. Parsing, DescribeConfigs,
+//! validation of changes, `--list-settings` and the reference page all use the same tables ([`topic::DEFS`],
+//! [`broker::defs`], [`group_overrides::DEFS`]), so they cannot disagree.
 //!
-//! - [`topic`]: what a topic may override; resolved into [`TopicSettings`].
-//! - [`broker`]: what a broker is started with; resolved into [`BrokerSettings`].
-//! - [`own_group`]: what a consumer group may override; resolved into [`GroupOverrides`].
+//! - [`topic`] resolves topic overrides into [`TopicSettings`].
+//! - [`broker`] resolves the broker's configuration into [`BrokerSettings`].
+//! - [`group_overrides`] resolves consumer group overrides into [`GroupOverrides`].
 //!
-//! Invariants: an unknown name is an error with a suggestion, except where newer clients and tools name what they
-//! know (see [`broker::BrokerSettings::alter`]); a value that asks for what does not exist and would be missed
-//! (rules of a plug-in) is refused with the reason; what is stored has passed its definition's check.
+//! Invariants:
+//! - An unknown name is rejected with a suggestion, except where newer clients and tools may legitimately send
+//!   one (see [`broker::BrokerSettings::alter`]).
+//! - An unsupported setting that would be unsafe to ignore, such as a policy plug-in, is rejected with the
+//!   reason.
+//! - Every stored value has been validated against its definition.
 
 mod alter;
 pub mod broker;

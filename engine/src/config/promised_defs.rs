@@ -3,14 +3,15 @@
 
 use super::def::{Def, Kind};
 
-const NO_CLASSES: &str = "Java classes cannot be loaded, and its rules would not hold: take this setting out";
+const NO_CLASSES: &str =
+    "Java classes cannot be loaded, so the plug-in's rules would not be enforced: remove this setting";
 
 fn refuse_class(value: &str) -> Option<&'static str> {
     (!value.is_empty()).then_some(NO_CLASSES)
 }
 
 const fn class(name: &'static str) -> Def {
-    Def::new(name, Kind::Class, None, "A plug-in in Java, which cannot be loaded: it must stay unset.")
+    Def::new(name, Kind::Class, None, "Must be unset, because Java plug-ins cannot be loaded.")
         .fixed()
         .refuse(refuse_class)
 }

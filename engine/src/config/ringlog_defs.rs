@@ -13,12 +13,13 @@ const BYTES_MAX: i64 = 1 << 40;
 
 fn refuse_no_address(value: &str) -> Option<&'static str> {
     (!value.is_empty() && peers::address(value).is_none())
-        .then_some("write ADDRESS:PORT (0.0.0.0 is every interface), or a port of this machine alone")
+        .then_some("expected ADDRESS:PORT (0.0.0.0 for all interfaces), or PORT for loopback")
 }
 
 fn refuse_short_secret(value: &str) -> Option<&'static str> {
     // Who hears two brokers greet each other can try secrets as fast as machines go.
-    (!value.is_empty() && value.len() < 16).then_some("it must have at least 16 characters, best random ones")
+    (!value.is_empty() && value.len() < 16)
+        .then_some("it must have at least 16 characters; use a random string")
 }
 
 /// All of them, by name.
@@ -27,14 +28,17 @@ pub(super) const DEFS: &[Def] = &[
         "admin.listen",
         Kind::Text,
         Some(""),
-        "Address of the metrics page: a port of this machine alone (9644), or ADDRESS:PORT; empty is off.",
+        "Address of the admin HTTP server, which serves the metrics: ADDRESS:PORT, or a PORT such as \
+         9644 for loopback only. Empty disables the server.",
     )
     .fixed()
     .refuse(refuse_no_address),
-    text("admin.ssl.keystore.location", None, "With it admin.listen speaks HTTPS: a private key and its certificates, as in ssl.keystore.location."),
-    secret("admin.ssl.keystore.password", "The password of that file."),
-    text("admin.ssl.truststore.location", None, "With it admin.listen serves only clients that show a certificate of these authorities."),
-    secret("admin.ssl.truststore.password", "The password of that file."),
+    text("admin.ssl.keystore.location", None, "Enables HTTPS on admin.listen. The file holds the private key and certificate chain, in any \
+        format that ssl.keystore.location accepts."),
+    secret("admin.ssl.keystore.password", "Password for admin.ssl.keystore.location."),
+    text("admin.ssl.truststore.location", None, "CA certificates for admin.listen. When set, clients must present a certificate issued by one of \
+        these CAs."),
+    secret("admin.ssl.truststore.password", "Password for admin.ssl.truststore.location."),
     // Kafka's `inter.broker.listener.name` picks one of the listeners that clients have, too. This port is none of them and
     // does not speak their protocol, so it has a name beside that one, which says the same to who knows Kafka; the secret is
     // shared as Kafka's `delegation.token.secret.key` is.
@@ -52,147 +56,158 @@ pub(super) const DEFS: &[Def] = &[
         peers::SECRET,
         Kind::Password,
         Some(""),
-        "What brokers of a cluster know and nobody else does: the same text on all of them. It keeps strangers out of \
-         interbroker.listen, and encrypts nothing.",
+        "Shared secret that authenticates brokers on interbroker.listen. It must be the same on all \
+         brokers and at least 16 characters long. It does not encrypt traffic.",
     )
     .fixed()
     .refuse(refuse_short_secret),
-    text("interbroker.ssl.keystore.location", None, "With it brokers talk by mutual TLS 1.3, and need no interbroker.secret: this broker's private key and certificates, as in ssl.keystore.location."),
-    secret("interbroker.ssl.keystore.password", "The password of that file."),
-    text("interbroker.ssl.truststore.location", None, "The authority of this cluster's brokers. Whoever has a certificate of it is a broker, so it must sign nothing else."),
-    secret("interbroker.ssl.truststore.password", "The password of that file."),
-    Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of a journal file, bytes.")
+    text("interbroker.ssl.keystore.location", None, "Enables mutual TLS 1.3 between brokers, which makes interbroker.secret unnecessary. The file \
+        holds this broker's private key and certificate chain, in any format that ssl.keystore.location \
+        accepts."),
+    secret("interbroker.ssl.keystore.password", "Password for interbroker.ssl.keystore.location."),
+    text("interbroker.ssl.truststore.location", None, "The CA that issues this cluster's broker certificates. Any holder of a certificate from this CA \
+        is trusted as a broker, so use the CA for nothing else."),
+    secret("interbroker.ssl.truststore.password", "Password for interbroker.ssl.truststore.location."),
+    Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file.")
         .fixed(),
-    Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Journal files of a core at most.").fixed(),
+    Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files per core.").fixed(),
     Def::new(
         "journal.first_file_bytes",
         Kind::Long(MIB, BYTES_MAX),
         Some("8388608"),
-        "Size of the first journal file of a core, bytes; at most journal.file_bytes.",
+        "Size of each core's first journal file, at most journal.file_bytes.",
     )
     .fixed(),
     Def::new(
         "log.scrub.interval.ms",
         Kind::Long(1, i64::MAX),
         Some("604800000"),
-        "How far apart passes of the scrub begin, which reads every segment to find damage; one at a time.",
+        "Interval between the starts of two scrub passes. A pass reads every segment to detect \
+         corruption. Passes do not overlap.",
     ),
     Def::new(
         "log.scrub.io.max.bytes.per.second",
         LONG,
         Some("10485760"),
-        "How fast the scrub reads, bytes per second of the whole broker, shared by the cores; 0 turns it off.",
+        "Maximum bytes per second that the scrubber reads, across all cores. 0 disables scrubbing.",
     ),
     Def::new(
         "memory.page_cache_reads",
         Kind::Bool,
         Some("true"),
-        "Whether records that a second reader fetches from a slow disk stay in the system's page cache for further ones, as \
-         far as the machine has idle memory. The first reader always reads directly.",
+        "Whether to use the page cache when several consumers read the same records from a slow disk and \
+         the machine has free memory. The first read always uses direct I/O; the second fills the cache \
+         for later reads.",
     )
     .fixed(),
     Def::new(
         "memory.pool_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("0"),
-        "I/O memory of the whole broker, bytes; at least 4 MiB in effect. 0 is 64 MiB up to two cores and 32 MiB for \
-         each further one.",
+        "Size of the I/O buffer pool across all cores, with an effective minimum of 4 MiB. 0 selects 64 \
+         MiB for up to two cores, plus 32 MiB for each additional core.",
     )
     .fixed(),
     Def::new(
         "net.core_direct",
         Kind::Text,
         Some(""),
-        "Name of a listener through which clients see a node for each core, at ports counted up from the \
-         listener's, so that they connect to the core that owns a partition; empty is none.",
+        "Name of a listener that advertises each core as a separate node, so that clients connect \
+         directly to the core that owns a partition. The cores use consecutive ports, counting up from \
+         the listener's. Empty disables this.",
     )
     .fixed(),
     Def::new(
         "net.first_frame_ms",
         WAIT,
         Some("60000"),
-        "How long a new connection may take to send its first request, ms.",
+        "How long a new connection may take to send its first request.",
     )
     .fixed(),
     Def::new(
         "net.frame_ms",
         WAIT,
         Some("30000"),
-        "How long the rest of a request may stand still, ms; a slow link is none.",
+        "How long a partially received request may make no progress. A slow but steady transfer does not \
+         time out.",
     )
     .fixed(),
     Def::new(
         "net.receive_bytes",
         Kind::Long(0, BYTES_MAX),
         Some("0"),
-        "Memory for requests being received, and about as much for answers not read yet, whole broker, bytes; at \
-         least 1 MiB in effect. 0 is 16 MiB up to two cores and 8 MiB for each further one. A core takes one request \
-         above its share at a time.",
+        "Memory for incoming requests across all cores, with an effective minimum of 1 MiB. About as \
+         much again is allowed for unsent responses. 0 selects 16 MiB for up to two cores, plus 8 MiB \
+         for each additional core. Each core may exceed its share by one request at a time.",
     )
     .fixed(),
     Def::new(
         "net.send_stall_ms",
         WAIT,
         Some("30000"),
-        "How long a client may leave its replies unread, ms.",
+        "How long a client may leave responses unread before its connection is closed.",
     )
     .fixed(),
-    text("ringlog.audit.topic", None, "A topic that gets what the audit log says, one JSON object a record. It is created where it is missing."),
+    text("ringlog.audit.topic", None, "Topic that receives the audit log, with one JSON object per record. The topic is created if it \
+        does not exist."),
     Def::new(
         "ringlog.disk.ballast.bytes",
         LONG,
         Some("67108864"),
-        "Size of a file that holds nothing and is removed when the disk is full, so that the broker can start, take \
-         deletions and move what it acknowledged from its journals to its segments there; made again when there is \
-         space. At least half of memory.pool_bytes is sensible; 0 keeps none.",
+        "Size of a ballast file that reserves disk space. When the disk is full the broker deletes the \
+         file, so that it can still start, process deletions and copy acknowledged records from journals \
+         to segments. The file is recreated when space is available. Use at least half of \
+         memory.pool_bytes. 0 disables the file.",
     ),
     Def::new(
         "ringlog.disk.floor.bytes",
         Kind::Long(-1, i64::MAX),
         Some("-1"),
-        "Free space of the data directory's file system below which producers get KAFKA_STORAGE_ERROR, which they \
-         retry; reads, deletions and retention go on, and commits until 16 MiB are left (half of the floor if that is \
-         less). Producers are served again an eighth above it. -1: 5 % of the file system, 1 GiB at most. 0: never \
-         refused before the disk does.",
+        "Free disk space below which producers receive the retriable KAFKA_STORAGE_ERROR. Reads, \
+         deletions and retention continue. Offset commits continue until 16 MiB or half of this value is \
+         left, whichever is less. Producers resume when free space exceeds this value by one eighth. -1 \
+         selects 5% of the file system, up to 1 GiB. 0 disables the check.",
     ),
     Def::new(
         "ringlog.ssl.crl.location",
         Kind::Text,
         None,
-        "Lists of revoked certificates, of clients and of other brokers: a PEM or DER file. It is read again when it changes.",
+        "PEM or DER file with certificate revocation lists for client and broker certificates. It is \
+         reloaded when it changes.",
     )
     .fixed(),
     Def::new(
         "server.cores",
         Kind::Text,
         Some("auto"),
-        "CPUs to run on, one executor each: auto leaves one to the kernel and to clients on this machine, all \
-         leaves none; or a list such as 0,2-3.",
+        "CPUs to run on, with one thread each: `auto` leaves one CPU for the kernel and local clients, \
+         `all` uses every CPU, and a list such as `0,2-3` selects specific CPUs.",
     )
     .fixed(),
     Def::new(
         "server.ring",
         Kind::Choice(&["auto", "plain", "glommio"]),
         Some("auto"),
-        "What cores wait on. auto: a ring of their own, which is a plain one before Linux 5.19, and glommio's rings before 5.12. \
-         The other two give that on any kernel: a way around a fault of the kernel's, and a way to measure.",
+        "The io_uring setup of each core. `auto` uses Ringlog's own ring, and falls back to `plain` (the \
+         same ring without newer kernel features) before Linux 5.19 and to `glommio` (the runtime's \
+         rings) before 5.12. Force a fallback to work around a kernel bug or to compare performance.",
     )
     .fixed(),
     Def::new(
         "server.read_only",
         Kind::Bool,
         Some("false"),
-        "Whether to serve only what is there: the journals are recovered, then appends, deletes, retention and every \
-         change of the cluster are refused or left alone. For saving data from a disk that is not trusted any more. \
-         A cluster member serves its own replicas, without a quorum.",
+        "Whether to serve existing data only, for example to rescue it from a failing disk. The broker \
+         recovers its journals, then rejects appends, deletions and metadata changes, and suspends \
+         retention. A cluster member serves its local replicas without a quorum.",
     )
     .fixed(),
-    Def::new("server.stop_ms", WAIT, Some("10000"), "How long a stop waits for requests in flight, ms.").fixed(),
+    Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight.").fixed(),
     Def::new(
         "server.tick_ms",
         Kind::Long(1, 1000),
         Some("50"),
-        "How often ages are looked at (flush.ms, segment.ms, producer expiry), ms.",
+        "How often time-based limits such as flush.ms, segment.ms and producer expiry are checked.",
     )
     .fixed(),
 ];

@@ -79,7 +79,8 @@ impl Values<'_> {
         let keys = self.store("ssl.keystore", &["ssl.keystore.key", "ssl.keystore.certificate.chain"]);
         let Some(keys) = keys else {
             let reason = format!(
-                "listener {} is encrypted, and has no key: name the file with the broker's private key and certificates",
+                "listener {} uses TLS but has no key store: specify the file with the broker's private \
+                 key and certificate chain",
                 self.listener.to_ascii_uppercase()
             );
             return Err(ConfigError::new("ssl.keystore.location", "", reason));
@@ -94,7 +95,8 @@ impl Values<'_> {
         };
         let trusted = self.store("ssl.truststore", &["ssl.truststore.certificates"]);
         if trusted.is_none() && client_auth != ClientAuth::None {
-            let reason = "clients are to show certificates, and nobody says whose count: name a file with their authorities";
+            let reason = "ssl.client.auth requires a trust store: specify the file with the trusted CA \
+                certificates";
             return Err(ConfigError::new("ssl.truststore.location", "", reason));
         }
         if client_auth != ClientAuth::None {
@@ -122,7 +124,7 @@ impl Values<'_> {
                 Err(ConfigError::new(
                     &format!("{port}.ssl.keystore.location"),
                     "",
-                    "a trust store needs a key store beside it",
+                    "a key store is required when the port has a trust store",
                 ))
             };
             return trusted.map_or(Ok(None), missing);
@@ -140,7 +142,8 @@ impl Values<'_> {
     fn interbroker(&self) -> Result<Option<TlsSettings>, ConfigError> {
         let Some(mut tls) = self.tls_of_port("interbroker")? else { return Ok(None) };
         if tls.trusted.is_none() {
-            let reason = "brokers know each other by their certificates: name the file of their authority";
+            let reason = "inter-broker TLS requires a trust store: specify the file with the certificate of the \
+                brokers' CA";
             return Err(ConfigError::new("interbroker.ssl.truststore.location", "", reason));
         }
         tls.ciphers.versions = vec!["TLSv1.3".to_owned()];
@@ -159,14 +162,15 @@ impl Values<'_> {
         const MECHANISMS: &str = "sasl.enabled.mechanisms";
         let listener = self.listener.to_ascii_uppercase();
         if self.list(MECHANISMS).iter().any(|name| name == "GSSAPI") {
-            let reason = format!(
-                "Kerberos does not exist here: give listener {listener} SCRAM-SHA-512 or OAUTHBEARER"
-            );
+            let reason =
+                format!("Kerberos is not supported: use SCRAM-SHA-512 or OAUTHBEARER on listener {listener}");
             return Err(ConfigError::new(MECHANISMS, "GSSAPI", reason));
         }
         out.mechanisms = self.list(MECHANISMS).iter().filter_map(|name| Mechanism::named(name)).collect();
         if out.mechanisms.is_empty() {
-            let reason = format!("clients of listener {listener} log in: say how, as in SCRAM-SHA-512");
+            let reason = format!(
+                "listener {listener} uses SASL but has no mechanism: enable one, such as SCRAM-SHA-512"
+            );
             return Err(ConfigError::new(MECHANISMS, "", reason));
         }
         if out.mechanisms.contains(&Mechanism::Plain) {
@@ -203,7 +207,8 @@ impl Values<'_> {
                 url,
             },
             _ => {
-                let reason = "OAUTHBEARER checks signatures: say where the public keys are, as https://… or file:///PATH";
+                let reason =
+                    "OAUTHBEARER requires a JWKS URL to verify signatures, as https://… or file:///PATH";
                 return Err(ConfigError::new("sasl.oauthbearer.jwks.endpoint.url", &url, reason));
             }
         };
@@ -323,7 +328,9 @@ fn protocols(map: &str) -> Result<Vec<(&str, Protocol)>, ConfigError> {
             str::split_once(item, ':').ok_or_else(|| refuse(format!("{item:?} is not NAME:PROTOCOL")))?;
         let known = Protocol::named(protocol.trim());
         let known = known.ok_or_else(|| {
-            refuse(format!("{protocol:?} is none of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"))
+            refuse(format!(
+                "unknown protocol {protocol:?}; expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+            ))
         })?;
         Ok((name.trim(), known))
     };

@@ -63,7 +63,7 @@ pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, Conf
     static UNKNOWN: Def = Def::new("", super::Kind::Text, None, "");
     const NAME_BYTES_MAX: usize = 255;
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
-        let reason = format!("the name of a setting has 1 to {NAME_BYTES_MAX} bytes");
+        let reason = format!("a setting name must be 1 to {NAME_BYTES_MAX} bytes long");
         return Err(ConfigError::new(&name.chars().take(32).collect::<String>(), value, reason));
     }
     if let Some(def) = def(name).or_else(|| of_listener(name)) {

@@ -150,8 +150,9 @@ impl Default for TopicSettings {
 /// The read-only line that DescribeConfigs adds to a topic's settings: its mode in one word.
 pub const DURABILITY: &str = "ringlog.durability";
 
-const DURABILITY_DOC: &str = "durable: acknowledged records are flushed to disk. relaxed: they are written, and \
-     flushed later (flush.messages above 1 and flush.ms not 0). Read-only; it follows from those two.";
+const DURABILITY_DOC: &str = "The topic's durability mode (read-only). In durable mode, records are flushed to disk before they \
+    are acknowledged. In relaxed mode they are flushed later. A topic is relaxed if flush.messages is \
+    above 1 and flush.ms is not 0.";
 
 /// Resolves a topic's overrides over the broker's settings.
 ///
@@ -227,7 +228,7 @@ fn check_lags(raw: &dyn Fn(&str) -> String) -> Result<(), ConfigError> {
     if lowest <= highest {
         return Ok(());
     }
-    let reason = format!("it is above max.compaction.lag.ms, which is {highest}");
+    let reason = format!("it must not exceed max.compaction.lag.ms, which is {highest}");
     Err(ConfigError::new("min.compaction.lag.ms", &lowest.to_string(), reason))
 }
 

@@ -35,13 +35,13 @@ pub struct SessionLimits {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SessionError {
     /// FETCH_SESSION_ID_NOT_FOUND (70): never opened here, evicted, or grown above the limit.
-    #[error("no fetch session {id}")]
+    #[error("fetch session {id} not found")]
     NotFound {
         /// The id in the request.
         id: i32,
     },
     /// INVALID_FETCH_SESSION_EPOCH (71).
-    #[error("fetch session {id} is at epoch {expected}, not {got}")]
+    #[error("fetch session {id} expected epoch {expected}, but the request has {got}")]
     Epoch {
         /// The session.
         id: i32,
@@ -52,7 +52,7 @@ pub enum SessionError {
     },
     /// FETCH_SESSION_TOPIC_ID_ERROR (106): it names topics by id and the request by name, or the other
     /// way round.
-    #[error("fetch session {id} names topics in the other form")]
+    #[error("fetch session {id} cannot switch between topic names and topic IDs")]
     Form {
         /// The session.
         id: i32,

@@ -1,12 +1,12 @@
-//! What a fetch decides beside reading: its incremental sessions (KIP-227).
+//! Incremental fetch sessions (KIP-227).
 //!
-//! A client that fetches many partitions again and again names all of them once and then only what
-//! changed; it is told only of partitions that changed. [`SessionCache`] keeps what it named.
+//! A client lists all its partitions in the first Fetch request. Later requests and responses contain only the
+//! partitions that changed. [`SessionCache`] holds the state between requests.
 //!
-//! Invariants: at most `slots` sessions and `bytes_max` bytes of them in one cache, whatever clients
-//! ask for; a session's partitions are served in an order in which those that gave records go last, so
-//! that none starves; a partition is left out of an answer only if the client knows all that there is
-//! to say of it.
+//! Invariants:
+//! - A cache never exceeds `slots` sessions or `bytes_max` bytes.
+//! - Partitions that returned records move to the end of the session's order, so that no partition starves.
+//! - A response omits a partition only if the client already has its current state.
 
 mod cache;
 mod session;

@@ -249,24 +249,36 @@ impl Group {
     /// Asserts what must hold between any two events.
     pub(super) fn assert_consistent(&self) {
         if let Some(consumer) = &self.consumer {
-            assert!(self.members.is_empty() && self.state == State::Empty, "a group of both protocols");
+            assert!(
+                self.members.is_empty() && self.state == State::Empty,
+                "a consumer group still has classic group state"
+            );
             consumer.assert_consistent();
         }
-        assert!(self.is_stepping || self.waiting.is_empty(), "somebody waits for nothing");
+        assert!(
+            self.is_stepping || self.waiting.is_empty(),
+            "requests are queued, but no group update is in flight"
+        );
         assert!(
             self.members.is_empty() == (self.state == State::Empty)
                 || self.state == State::PreparingRebalance
         );
         assert!(
             self.statics.values().all(|id| self.members.contains_key(id)),
-            "a static member that is none"
+            "a static instance ID maps to an unknown member"
         );
-        assert!(self.pending.iter().all(|id| !self.members.contains_key(id)), "a pending member that is in");
+        assert!(
+            self.pending.iter().all(|id| !self.members.contains_key(id)),
+            "a pending member has already joined"
+        );
         if self.state == State::Stable {
-            assert!(self.members.values().all(|m| !m.waits()), "somebody waits in a stable group");
+            assert!(
+                self.members.values().all(|m| !m.waits()),
+                "a stable group has a pending JoinGroup or SyncGroup request"
+            );
             assert!(
                 self.leader.as_ref().is_none_or(|id| self.members.contains_key(id)),
-                "a leader that is gone"
+                "the group leader is not a member"
             );
         }
     }

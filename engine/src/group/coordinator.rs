@@ -168,9 +168,9 @@ impl Coordinator {
         let classic = self.groups.values().flat_map(|g| g.members.values()).map(super::member::Member::bytes);
         let consumers = self.groups.values().filter_map(|g| g.consumer.as_ref());
         let bytes = classic.sum::<usize>() + consumers.map(|c| c.member_bytes()).sum::<usize>();
-        assert_eq!(self.member_bytes, bytes, "bytes of members");
+        assert_eq!(self.member_bytes, bytes, "member memory accounting is wrong");
         let nobody_waits = self.groups.values().all(|g| g.waiting.is_empty());
-        assert_eq!(self.waiting_bytes == 0, nobody_waits, "bytes of those who wait");
+        assert_eq!(self.waiting_bytes == 0, nobody_waits, "queued request accounting is wrong");
     }
 
     // What was.

@@ -1,37 +1,42 @@
-//! Consumer groups: who is in a group, who reads which partition, how far each has come.
+//! The group coordinator: membership, partition assignment and committed offsets.
 //!
-//! One [`Coordinator`] owns the groups of one partition of `__consumer_offsets`. It is told what
-//! clients ask ([`Ask`]) and what time it is, and pushes [`Effect`]s: answers, and records that must
-//! be durable first. What a record changes, changes only when the record is durable, or is replayed.
+//! One [`Coordinator`] owns the groups of one `__consumer_offsets` partition. It takes a [`GroupRequest`] and the
+//! current time, and emits [`Effect`]s: responses to send and records to append. A record changes the state only
+//! once it is durable, or when it is replayed.
+//!
+//! A classic group moves through these states:
 //!
 //! ```text
-//!                 a member joins            everybody has joined, or the time is over
+//!         a member joins                  all joined, or timeout
 //!   Empty ──────────────▶ PreparingRebalance ──────────────▶ CompletingRebalance
-//!     ▲                    ▲        ▲                               │ the leader's assignment
-//!     │ the last one left  │        │ a member joins, leaves, dies  ▼ is durable
+//!     ▲                    │        ▲                               │ the leader's assignment
+//!     │ no members remain  │        │ membership changes            ▼ is durable
 //!     └────────────────────┘        └─────────────────────────── Stable
 //! ```
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | `ask`, `answer` | what comes in and what goes out |
-//! | `settings` | bounds of what is kept |
-//! | `desk` | what a group works with beside itself |
-//! | `state`, `member`, `classic` | the states of a classic group, a member, the group |
-//! | `join`, `sync`, `leave` | the moves of the classic protocol (KIP-345, 394, 814) |
+//! | `request`, `response` | the coordinator's inputs and outputs |
+//! | `limits` | limits on the coordinator's state |
+//! | `context` | the timers, appends and effects that group operations use |
+//! | `state`, `member`, `classic` | a classic group, its states and its members |
+//! | `join`, `sync`, `leave` | JoinGroup, SyncGroup, Heartbeat and LeaveGroup (KIP-345, KIP-394, KIP-814) |
 //! | `offsets` | committed offsets |
-//! | `open_offsets`, `transactions` | those of open transactions, and how these end |
-//! | `timers` | deadlines; a broker that stood still does not count that time |
-//! | `stored` | the group as a record |
-//! | `consumer` | groups of the new protocol (KIP-848) |
-//! | `steps` | the coordinator's side of those: one step of a group at a time |
-//! | `bridge`, `migrate` | the classic protocol in groups of the new one; a group changes its protocol |
-//! | `end` | deletion and expiry of groups and offsets |
-//! | `coordinator` | all groups of a partition: routing, replay, admin |
+//! | `pending_offsets`, `transactions` | transactional offset commits and their completion |
+//! | `timers` | deadlines, which exclude any time that the broker was stalled |
+//! | `stored` | encodes groups and offsets as records |
+//! | `consumer` | the consumer group protocol (KIP-848) |
+//! | `steps` | runs the updates of each KIP-848 group one at a time |
+//! | `bridge`, `migrate` | classic members in KIP-848 groups, and migration between the protocols |
+//! | `deletion` | deletion and expiry of groups and offsets |
+//! | `coordinator` | request routing, replay and admin operations |
 //!
-//! Invariants: the generation rises once per completed rebalance; a member waits for at most one
-//! join and one sync; only the leader is told the members; an answer to a commit leaves after its
-//! record is durable; what is unknown here after a restart was never acknowledged.
+//! Invariants:
+//! - The generation increases once per completed rebalance.
+//! - A member has at most one pending JoinGroup and one pending SyncGroup request.
+//! - Only the group leader receives the member list.
+//! - An offset commit is acknowledged only after its record is durable.
+//! - A restart loses only state that was never acknowledged.
 
 mod answer;
 mod ask;

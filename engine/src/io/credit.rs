@@ -89,7 +89,7 @@ impl Credits {
     /// If there are no such buffers.
     #[must_use]
     pub fn cost(len: usize) -> usize {
-        assert!(len > 0 && len <= IO_BYTES_MAX, "a buffer of {len} bytes");
+        assert!(len > 0 && len <= IO_BYTES_MAX, "invalid buffer size of {len} bytes");
         len.next_power_of_two().max(BLOCK)
     }
 

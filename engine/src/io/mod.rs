@@ -1,11 +1,12 @@
-//! The words for wanting I/O.
+//! The traits through which the engine performs I/O.
 //!
-//! [`Disk`] is the only door from the engine to a file. `store` opens it onto a real disk with
-//! direct I/O; `sim` onto one that loses what was not flushed. One contract suite (`sim::contract`)
-//! runs against both, so the simulator judges the code that runs.
+//! All file access goes through [`Disk`]. The `store` crate implements it with direct I/O, and `sim` with a
+//! simulated disk that can lose unflushed writes. Both must pass the tests in `sim::contract`, so that simulation
+//! results apply to production. [`Runtime`] and [`Network`] abstract the executor and inter-broker connections in
+//! the same way.
 //!
-//! Sequential jobs (commit loop, segment writing, recovery) are `async` over this trait; state
-//! machines are not, and never see it.
+//! Sequential tasks, such as the commit loop, segment writing and recovery, are `async` and use [`Disk`]. State
+//! machines are synchronous and never use it.
 
 mod again;
 mod credit;

@@ -80,12 +80,12 @@ impl fmt::Display for Address {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LinkError {
     /// Nobody takes connections there, or the way there is cut.
-    #[error("it cannot be reached ({0})")]
+    #[error("the broker cannot be reached ({0})")]
     Unreachable(String),
     /// The other side ended it, or the way there was cut.
-    #[error("the connection ended")]
+    #[error("the connection was closed")]
     Ended,
     /// The other side announces a frame longer than it may send: this many bytes.
-    #[error("a frame of {0} bytes is longer than it may be")]
+    #[error("a frame of {0} bytes exceeds the size limit")]
     TooLong(u32),
 }

@@ -35,15 +35,13 @@ pub enum Seen {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Loss {
     /// Its path leads nowhere.
-    #[error("is not there any more: it was removed, renamed or unmounted")]
+    #[error("no longer exists: it was removed, renamed or unmounted")]
     Gone,
     /// Its path leads to another file.
-    #[error("is not the one that this broker opened: it was replaced")]
+    #[error("was replaced after this broker opened it")]
     Replaced,
     /// Its path leads to another file system.
-    #[error(
-        "lies on another file system than the one that this broker opened: it was unmounted, or mounted over"
-    )]
+    #[error("is now on another file system: it was unmounted or mounted over after this broker opened it")]
     Covered,
 }
 

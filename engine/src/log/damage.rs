@@ -201,9 +201,9 @@ impl Damages {
     /// # Errors
     /// If the bytes end early or contradict themselves.
     pub fn decode(bytes: &[u8]) -> Result<(Damages, usize), Malformed> {
-        const WHAT: &str = "damaged range";
+        const WHAT: &str = "corrupt range entry";
         let mut from = Cursor::new(bytes);
-        let count = from.count(RANGE_ENCODED_BYTES, "damaged range count")?;
+        let count = from.count(RANGE_ENCODED_BYTES, "corrupt range count")?;
         let mut damages = Damages::new();
         for _ in 0..count {
             let malformed = from.malformed(WHAT);

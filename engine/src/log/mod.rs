@@ -1,14 +1,15 @@
-//! One partition's log: what it consists of and every decision about it. Pure data, no I/O.
+//! The data structures and logic of a partition's log, without I/O.
 //!
-//! A log is a row of segments, each a file of whole record batches with two sparse indexes, under
-//! Kafka's names and in Kafka's formats. Invariants, whichever part holds them:
+//! A log is a sequence of segments. Each segment is a file of whole record batches with two sparse indexes, using
+//! Kafka's file names and formats.
 //!
-//! - Batches lie back to back: a batch's position is the size of its segment before it.
-//! - Offsets rise without overlap; an append starts at the log's end.
-//! - State that a checkpoint keeps can be rebuilt by applying later batches again: every `apply`
-//!   and `on_batch` ignores a batch it has seen.
-//! - What is decoded here came from a disk or a stranger: counts and lengths are checked against
-//!   the bytes that are there, and nothing panics.
+//! Invariants:
+//! - Batches are contiguous: a batch's position is the size of the segment before it was appended.
+//! - Offsets increase without overlap, and an append starts at the log end offset.
+//! - Replaying batches onto checkpointed state is idempotent: every `apply` and `on_batch` ignores a batch that
+//!   it has already seen.
+//! - Decoders treat their input as untrusted. They check counts and lengths against the available bytes and never
+//!   panic.
 
 pub mod cleaner;
 mod cursor;

@@ -14,7 +14,7 @@ use crate::base::Offset;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Misfit {
     /// What begins at this byte of the piece is not a whole batch that holds and belongs here.
-    #[error("byte {at} of the piece: {}", .cause.name())]
+    #[error("invalid batch at byte {at} of the repair data: {}", .cause.name())]
     Batch {
         /// In bytes from the piece's start.
         at: usize,
@@ -22,11 +22,12 @@ pub enum Misfit {
         cause: Cause,
     },
     /// The piece ends within a batch, or is empty.
-    #[error("the piece ends within a batch")]
+    #[error("the repair data ends within a batch")]
     Short,
     /// The batches hold and are not those that were here: they end at another offset, or another place.
     #[error(
-        "the piece ends at offset {next} and byte {position} of the segment, the range at {end} and {end_position}"
+        "the repair data ends at offset {next} (segment byte {position}), but the corrupt range ends at \
+         offset {end} (byte {end_position})"
     )]
     End {
         /// The offset behind the piece.

@@ -27,9 +27,9 @@ pub fn flaw(header: &BatchHeader, left: u64, least: Offset) -> Option<&'static s
     if header.magic() != MAGIC {
         Some("not a batch of magic 2")
     } else if header.total_bytes().is_none_or(|bytes| bytes as u64 > longest) {
-        Some("a batch length that cannot be true")
+        Some("invalid batch length")
     } else if base < least || header.last_offset_delta() < 0 || header.next_offset() <= base {
-        Some("offsets that do not rise")
+        Some("batch offsets do not increase")
     } else {
         None
     }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Malformed {
     /// The bytes end inside a value, or a count claims more items than they could hold.
-    #[error("{needed} bytes needed, {left} left")]
+    #[error("truncated data: {needed} bytes needed, {left} left")]
     Short {
         /// What the value needs at least.
         needed: usize,
@@ -21,10 +21,10 @@ pub enum Malformed {
         left: usize,
     },
     /// A string that is not UTF-8.
-    #[error("text that is not UTF-8")]
+    #[error("a string is not valid UTF-8")]
     Text,
     /// Bytes after the last field.
-    #[error("{bytes} bytes left over")]
+    #[error("{bytes} unexpected trailing bytes")]
     Leftover {
         /// How many.
         bytes: usize,
@@ -38,7 +38,7 @@ pub enum Malformed {
         version: u8,
     },
     /// A value outside its range.
-    #[error("a value outside its range")]
+    #[error("a value is out of range")]
     Range,
 }
 

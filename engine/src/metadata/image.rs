@@ -27,23 +27,24 @@ pub struct Position {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum ApplyError {
-    #[error("the cluster was created before")]
+    #[error("the cluster already exists")]
     ClusterExists,
-    #[error("topic {name} ({id}) exists")]
+    #[error("topic {name} ({id}) already exists")]
     TopicExists { id: TopicId, name: String },
-    #[error("no topic {id}")]
+    #[error("unknown topic {id}")]
     NoTopic { id: TopicId },
-    #[error("partition {key} created where {partitions} exist")]
+    #[error("partition {key} was created out of order: the topic has {partitions} partitions")]
     PartitionOrder { key: PartitionKey, partitions: usize },
-    #[error("no partition {key}")]
+    #[error("unknown partition {key}")]
     NoPartition { key: PartitionKey },
     #[error(
-        "partition {key} changed to epoch {epoch} (leader {leader_epoch}) from {old} (leader {old_leader})"
+        "partition {key} cannot change from epoch {old} (leader epoch {old_leader}) to epoch {epoch} \
+         (leader epoch {leader_epoch})"
     )]
     Epoch { key: PartitionKey, epoch: i32, leader_epoch: i32, old: i32, old_leader: i32 },
-    #[error("producer ids {first}..{next} allocated where {expected} is next")]
+    #[error("producer ID block {first}..{next} does not start at the next free ID {expected}")]
     ProducerIds { first: i64, next: i64, expected: i64 },
-    #[error("other voters than those that the change before named")]
+    #[error("the voter set does not match the previous voter change")]
     Voters,
 }
 

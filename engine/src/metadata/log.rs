@@ -29,21 +29,30 @@ pub enum OpenError {
     Disk(#[from] DiskError),
     #[error("{file}: {error}")]
     Storage { file: FileName, error: StorageError },
-    #[error("{file} is damaged at byte {at}: acknowledged changes follow at {intact_at}")]
+    #[error("{file} is corrupt at byte {at}: acknowledged changes follow at byte {intact_at}")]
     Damaged { file: FileName, at: u64, intact_at: u64 },
-    #[error("{file} goes on with entry {got}, expected {expected}")]
+    #[error("{file} has a gap: expected entry {expected}, found entry {got}")]
     Gap { file: FileName, expected: u64, got: u64 },
-    #[error("entry {index}: {error}")]
+    #[error("failed to apply metadata entry {index}: {error}")]
     Unfit { index: u64, error: ApplyError },
-    #[error("{file} is {len} bytes, more than any version writes")]
+    #[error("{file} is too large to be valid ({len} bytes)")]
     TooLarge { file: FileName, len: u64 },
-    #[error("{file} is missing or damaged: nobody knows how this voter has voted")]
+    #[error("{file} is missing or corrupt, so this voter's Raft term and vote are unknown")]
     NoBallot { file: FileName },
-    #[error("{file} names other voters: this directory belongs to the quorum of brokers {nodes:?}")]
+    #[error(
+        "{file} does not match the configured voters: this data directory belongs to the quorum of \
+        brokers {nodes:?}"
+    )]
     OtherVoters { file: FileName, nodes: Vec<i32> },
-    #[error("this directory belongs to a cluster of several brokers: set interbroker.listen, as it was")]
+    #[error(
+        "this data directory belongs to a cluster of several brokers: set interbroker.listen to its \
+        previous value"
+    )]
     HasOthers,
-    #[error("the log ends with entry {end}, and entry {committed} was committed")]
+    #[error(
+        "the metadata log has lost committed entries: it ends at entry {end}, but entry {committed} was \
+        committed"
+    )]
     Lost { end: u64, committed: u64 },
     #[error("the metadata log is missing or empty, but the data directory has journals")]
     Missing,
@@ -96,13 +105,13 @@ pub enum AppendError {
     #[error(transparent)]
     Unfit(#[from] ApplyError),
     /// The records are more than one append may hold; nothing was written.
-    #[error("{bytes} bytes of changes at once; at most {FRAME_BYTES_MAX}")]
+    #[error("a metadata change of {bytes} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes")]
     TooLarge {
         /// What they need.
         bytes: usize,
     },
     /// This voter does not lead the quorum; nothing was written.
-    #[error("this node does not lead the metadata quorum")]
+    #[error("this broker is not the active controller")]
     NotLeader,
     /// Writing failed. The change is void once the next one is made; if the process ends before that, the next open
     /// may find it. For lack of space nothing has changed.

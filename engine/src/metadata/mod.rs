@@ -1,30 +1,31 @@
-//! What the cluster consists of: an immutable image, the records that change it, and the log that
-//! keeps them.
+//! Cluster metadata: an immutable image, the records that change it, and the log that stores the records.
 //!
-//! | file | what it knows |
+//! | Module | Purpose |
 //! |---|---|
-//! | `image` | topics, partitions, brokers, settings, producer ids, at one moment |
-//! | `topics` | its topics: what a change leaves shared, and where there is something to do |
-//! | `broker` | a broker as the cluster knows it |
-//! | `access` | who may do what, who can log in, how much each may take |
-//! | `delegation` | tokens that stand for a user |
-//! | `voters` | who votes on all of this, once that has changed |
-//! | `record` | one change, and its bytes |
-//! | `bytes` | numbers, strings and lists in those bytes |
-//! | `entry` | changes that become valid together |
-//! | `storage` | frames of the log file and the snapshot file |
-//! | `ballot` | what a voter must not forget beside them |
-//! | `log` | these files on a disk: what is written |
-//! | `offline` | verifies and replaces these files before a broker boots |
-//! | `starts` | the incarnations that ran on this directory |
+//! | `image` | topics, partitions, brokers, settings and producer IDs at one log position |
+//! | `topics` | the image's topics, with structural sharing and indexes of pending work |
+//! | `broker` | broker registrations |
+//! | `access` | ACLs, SCRAM credentials and quotas |
+//! | `delegation` | delegation tokens |
+//! | `voters` | the quorum's voter set after membership changes |
+//! | `record` | metadata records and their encoding |
+//! | `bytes` | the encoding of numbers, strings and lists |
+//! | `entry` | a log entry, whose records apply atomically |
+//! | `storage` | the log and snapshot file formats |
+//! | `ballot` | a voter's persisted Raft term and vote |
+//! | `log` | reads and writes the metadata files |
+//! | `offline` | verifies and replaces these files before a broker starts |
+//! | `starts` | the broker incarnations that ran on this data directory |
 //! | `progress` | how much metadata the other brokers have reported as durable |
-//! | `unflushed` | the topics that may have unflushed records in this directory |
-//! | `founding` | to which quorum a directory belongs |
+//! | `unflushed` | the topics that may have unflushed records in this data directory |
+//! | `bootstrap` | the quorum that a data directory belongs to |
 //!
-//! Invariants: an image changes only by [`Image::apply`], so that whoever applies the same records
-//! in the same order has the same image; a record that does not fit the image is refused and changes
-//! nothing; entries carry (term, index) and are what the [quorum](crate::quorum) replicates and commits, a single node being a
-//! quorum of one.
+//! Invariants:
+//! - An image changes only through [`Image::apply`], so the same records in the same order produce the same
+//!   image.
+//! - A record that is invalid for the image is rejected and changes nothing.
+//! - The [quorum](crate::quorum) replicates and commits whole entries, identified by term and index. A standalone
+//!   broker is a quorum of one.
 
 mod access;
 mod ballot;

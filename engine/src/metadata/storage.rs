@@ -91,15 +91,15 @@ pub struct Scan {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum StorageError {
-    #[error("frame at byte {at}: {malformed}")]
+    #[error("malformed frame at byte {at}: {malformed}")]
     Frame { at: u64, malformed: Malformed },
-    #[error("entry {index} of term {term} follows entry {last_index} of term {last_term}")]
+    #[error("out-of-order entry {index} of term {term} follows entry {last_index} of term {last_term}")]
     Order { index: u64, term: u64, last_index: u64, last_term: u64 },
-    #[error("the snapshot is damaged")]
+    #[error("the snapshot is corrupt")]
     SnapshotDamaged,
-    #[error("the snapshot: {0}")]
+    #[error("malformed snapshot: {0}")]
     SnapshotMalformed(#[from] Malformed),
-    #[error("the snapshot: {0}")]
+    #[error("failed to apply the snapshot: {0}")]
     SnapshotUnfit(#[from] ApplyError),
 }
 

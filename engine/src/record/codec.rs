@@ -15,13 +15,13 @@ use super::header::Codec;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InflateError {
     /// More would come out than the caller allows.
-    #[error("inflates to more than {max} bytes")]
+    #[error("the decompressed size exceeds {max} bytes")]
     TooLarge {
         /// The caller's limit.
         max: usize,
     },
     /// The bytes are not what the codec writes.
-    #[error("not valid compressed data")]
+    #[error("the compressed data is corrupt")]
     Damaged,
     /// Nobody defined this codec.
     #[error("unknown codec")]

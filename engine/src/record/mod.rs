@@ -1,25 +1,25 @@
-//! Record batches, magic 2: the only shape in which records enter, lie on disk and leave.
+//! Record batches in format v2 (magic 2), the only format used on the wire and on disk.
 //!
-//! Batches are stored byte for byte as the producer sent them. The base offset and the leader
-//! epoch lie outside the checksum, so an append patches them in place.
+//! Batches are stored byte for byte as the producer sent them. The checksum does not cover the base offset or the
+//! leader epoch, so an append sets them in place.
 //!
-//! | file | what it knows |
+//! | Module | Purpose |
 //! |---|---|
-//! | `header` | the 61 bytes before the records |
-//! | `varint` | the numbers inside records |
-//! | `records` | one record after another, borrowed |
-//! | `codec` | compressing, and inflating with an output bound |
-//! | `codecs` | the same with memory that is used again |
-//! | `plain` | the records of a compressed batch, read through a window |
-//! | `validate` | what a producer may send |
-//! | `recompress` | a batch in the codec that its topic asks for |
-//! | `patch` | the two changes a broker makes to a batch, and a generator's restamping |
-//! | `build` | new batches |
-//! | `marker` | how a transaction ended |
-//! | `retain` | a batch with some of its records: what compaction leaves |
+//! | `header` | the 61-byte batch header |
+//! | `varint` | zigzag varints |
+//! | `records` | zero-copy record iteration |
+//! | `codec` | compression, and decompression with a size limit |
+//! | `codecs` | reusable compression and decompression contexts |
+//! | `streaming` | reads compressed records through a fixed-size window |
+//! | `validate` | validates produced batches |
+//! | `recompress` | converts a batch to the topic's `compression.type` |
+//! | `patch` | header changes that need a new checksum, for the broker and load generators |
+//! | `build` | builds new batches |
+//! | `marker` | transaction markers |
+//! | `retain` | rewrites a batch with the records that compaction retains |
 //!
-//! Invariants: no bytes make anything here panic or allocate more than a stated bound; a batch that
-//! passed [`validate()`] walks to its end without an error.
+//! No input causes a panic or an allocation above the stated limits. A batch that passes [`validate()`] can be
+//! iterated to its end without an error.
 
 mod build;
 mod codec;

@@ -30,13 +30,13 @@ const NO_HEADERS: [u8; 1] = [0];
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
     /// The bytes end inside it.
-    #[error("the bytes end inside it")]
+    #[error("the record is truncated")]
     Truncated,
     /// A number is longer than its type.
-    #[error("a number does not end")]
+    #[error("malformed varint")]
     Varint,
     /// A length is negative where it may not be, or larger than the bytes left.
-    #[error("a length of {length} where {left} bytes are left")]
+    #[error("invalid length {length} with {left} bytes remaining")]
     Length {
         /// What it claims.
         length: i32,
@@ -44,7 +44,7 @@ pub enum RecordFault {
         left: usize,
     },
     /// More headers are claimed than the bytes left could hold, or fewer than none.
-    #[error("{count} headers in {left} bytes")]
+    #[error("invalid header count {count} with {left} bytes remaining")]
     HeaderCount {
         /// What it claims.
         count: i32,
@@ -52,13 +52,13 @@ pub enum RecordFault {
         left: usize,
     },
     /// Bytes remain inside the record, or after the batch's last one.
-    #[error("{bytes} bytes are left over")]
+    #[error("{bytes} unexpected trailing bytes")]
     Leftover {
         /// How many.
         bytes: usize,
     },
     /// It is longer than the topic takes.
-    #[error("{bytes} bytes inflated, the topic takes {max}")]
+    #[error("the decompressed size of {bytes} bytes exceeds max.decompressed.message.bytes ({max})")]
     TooLong {
         /// Its bytes.
         bytes: usize,
@@ -66,7 +66,7 @@ pub enum RecordFault {
         max: usize,
     },
     /// Its place in the batch is not the one it claims.
-    #[error("it claims offset delta {claimed}")]
+    #[error("unexpected offset delta {claimed}")]
     OffsetDelta {
         /// What it claims.
         claimed: i32,

@@ -109,51 +109,55 @@ pub enum Blame {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the fields are in the messages")]
 pub enum BatchError {
-    #[error("no record batch")]
+    #[error("the request contains no record batch")]
     Empty,
-    #[error("{got} bytes are not a record batch")]
+    #[error("the record batch is truncated to {got} bytes")]
     Truncated { got: usize },
-    #[error("the batch claims {claimed} bytes, {got} are there")]
+    #[error("the batch header declares {claimed} bytes, but {got} were received")]
     Length { claimed: i64, got: usize },
-    #[error("{bytes} bytes follow the record batch; exactly one is allowed")]
+    #[error("{bytes} bytes follow the record batch; exactly one batch is allowed per partition")]
     Trailing { bytes: usize },
-    #[error("message format {magic}; only 2 is accepted")]
+    #[error("unsupported message format {magic}; only format 2 is accepted")]
     Magic { magic: i8 },
-    #[error("the batch is {got} bytes, the topic takes {max}")]
+    #[error("the batch is {got} bytes, which exceeds the topic's max.message.bytes ({max})")]
     TooLarge { got: usize, max: u32 },
-    #[error("the batch is {got} bytes, a segment {max}")]
+    #[error("the batch is {got} bytes, which exceeds the topic's segment.bytes ({max})")]
     LargerThanSegment { got: usize, max: u32 },
-    #[error("stored as {codec:?}, the batch is larger than the {max} bytes that the topic takes")]
+    #[error("after recompression as {codec:?}, the batch exceeds the topic's size limit of {max} bytes")]
     RecompressedTooLarge { codec: Codec, max: u32 },
-    #[error("the checksum does not match")]
+    #[error("the batch checksum does not match its contents")]
     Checksum,
-    #[error("base offset {got}, expected 0")]
+    #[error("invalid base offset {got}, expected 0")]
     BaseOffset { got: i64 },
-    #[error("{count} records with a last offset delta of {last_offset_delta}")]
+    #[error("record count {count} is invalid for last offset delta {last_offset_delta}")]
     Count { count: i32, last_offset_delta: i32 },
     #[error("producers may not send control batches")]
     Control,
     #[error("producers may not set a delete horizon")]
     DeleteHorizon,
-    #[error("the batch belongs to a transaction")]
+    #[error("a transactional batch was sent outside a transaction")]
     Transactional,
-    #[error("producer {id} epoch {epoch} with sequence number {sequence}")]
+    #[error("invalid producer fields: ID {id}, epoch {epoch}, sequence number {sequence}")]
     Sequence { id: i64, epoch: i16, sequence: i32 },
     #[error("unknown codec {id}")]
     UnknownCodec { id: i16 },
-    #[error("zstd needs Produce version {PRODUCE_VERSION_WITH_ZSTD}, the request is {version}")]
+    #[error(
+        "zstd requires Produce version {PRODUCE_VERSION_WITH_ZSTD} or later, but the request has version \
+        {version}"
+    )]
     ZstdTooEarly { version: i16 },
     #[error(transparent)]
     Record(#[from] RecordError),
-    #[error("the compressed records: {0}")]
+    #[error("failed to decompress the records: {0}")]
     Inflate(#[from] InflateError),
-    #[error("no LZ4 frame of independent blocks: Java readers take no other")]
+    #[error("the records must be an LZ4 frame with independent blocks, which Java consumers require")]
     Lz4Frame,
     #[error("producers may not set LogAppendTime")]
     AppendTimeByProducer,
-    #[error("{} records (or more) have no key, and the topic is compacted", .records.len())]
+    #[error("at least {} records have no key, but a compacted topic requires keys", .records.len())]
     Keyless { records: Vec<i32> },
-    #[error("{} records (or more) have a timestamp outside the topic's window", .records.len())]
+    #[error("at least {} records have a timestamp outside the range allowed by \
+        message.timestamp.before.max.ms and message.timestamp.after.max.ms", .records.len())]
     Timestamps { records: Vec<BadTimestamp> },
 }
 

@@ -54,7 +54,7 @@ enum Step {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum LoginError {
-    #[error("SaslAuthenticate without a mechanism before it")]
+    #[error("SaslAuthenticate received before a successful SaslHandshake")]
     NoMechanism,
     #[error("Authentication failed: Invalid username or password")]
     Password,

@@ -1,14 +1,14 @@
-//! Who somebody is, what he may do, and how much. Decisions alone: no clock, no file, no socket.
+//! Authentication, authorization and quota logic, without I/O or clock access.
 //!
-//! | file | decides |
+//! | Module | Purpose |
 //! |---|---|
-//! | `who` | the other end of a connection, as far as it has proved that |
-//! | `login` | what a client says before anything else (SASL) |
-//! | `delegation` | how long delegation tokens hold, and who may change that |
-//! | `audit` | what is written down of who did what |
-//! | `authorizer` | whether somebody may do something |
-//! | `hosts` | where an entry holds |
-//! | `quota` | whose limit counts for whom, and how long somebody rests who took too much |
+//! | `identity` | a client's authenticated identity |
+//! | `login` | the broker's SASL state machine |
+//! | `delegation` | delegation token lifetimes and permissions |
+//! | `audit` | the audit log |
+//! | `authorizer` | ACL evaluation |
+//! | `hosts` | ACL host matching |
+//! | `quota` | quota lookup and throttle times |
 
 mod audit;
 mod authorizer;

@@ -109,13 +109,13 @@ fn start_threads(name: &str, per_cpu: usize, stand_back: fn() -> io::Result<()>)
                 let _ = rustix::thread::sched_setaffinity(None, cpus);
             }
             if let Err(error) = stand_back() {
-                tracing::debug!(%error, "work beside the cores has their priority");
+                tracing::debug!(%error, "failed to lower a worker thread's priority; it may delay request processing");
             }
             serve(&receiver);
         };
         let started = std::thread::Builder::new().name(name.to_owned()).spawn(serve);
         if let Err(error) = started {
-            tracing::warn!(%error, "no thread for work beside the cores");
+            tracing::warn!(%error, "failed to start a background worker thread; check the process's thread and memory limits");
             break;
         }
     }

@@ -30,12 +30,12 @@ impl Drop for DataDir {
 pub enum DataDirError {
     /// Another process has it.
     #[error(
-        "the data directory {path} is in use by process {pid}: stop that one, or choose another directory"
+        "the data directory {path} is in use by process {pid}: stop that process, or choose another directory"
     )]
     Held {
         /// The directory.
         path: String,
-        /// The process that holds it, or "of unknown number".
+        /// The process that holds it, or "(unknown PID)".
         pid: String,
     },
     /// It cannot be created, opened or locked.
@@ -71,8 +71,7 @@ impl DataDir {
             Err(rustix::io::Errno::WOULDBLOCK) => {
                 let mut pid = String::new();
                 let _ = (&lock).take(20).read_to_string(&mut pid);
-                let pid =
-                    Some(pid.trim()).filter(|p| !p.is_empty()).unwrap_or("of unknown number").to_owned();
+                let pid = Some(pid.trim()).filter(|p| !p.is_empty()).unwrap_or("(unknown PID)").to_owned();
                 return Err(DataDirError::Held { path: shown, pid });
             }
             Err(e) => return Err(failed(e.into())),

@@ -131,7 +131,7 @@ impl RingDisk {
         // By descriptor: whatever takes the directory's place is not ours to write to.
         let root = PathBuf::from(format!("/proc/self/fd/{}", root_fd.as_raw_fd()));
         if let Err(error) = transfers::prime(root.clone()).await {
-            tracing::info!(%error, "glommio was not told whether the disk is polled: a core may spin while it waits for it");
+            tracing::info!(%error, "failed to probe the disk for polled I/O; cores may busy-wait during disk operations");
         }
         let inner = Inner {
             root: root.into(),

@@ -1,38 +1,41 @@
-//! Cores on io_uring, and direct I/O: the hands of the engine. It executes; it decides nothing.
+//! The engine's I/O layer: per-core executors on io_uring, and direct disk I/O. It contains no broker logic.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`runtime`] | the only way to start an executor |
-//! | `ring` | one ring a core, and the tasks that wait for it; glommio beside them |
-//! | [`large_pages`] | large pages under what transfers use |
-//! | [`fairness`] | gives the ring its turn |
-//! | [`aside`] | what would hold up an executor, on threads beside it |
-//! | [`heap`] | gives back what the heap no longer uses |
-//! | [`lend`] | record bytes lent to another core |
-//! | `memory` | one registered region per executor |
-//! | `guest_region` | glommio's, where a core has its rings |
-//! | `pool` | the same, handed out by credit |
-//! | `chunk` | a buffer being filled, and its sealed, shared form |
+//! | [`runtime`] | starts executors |
+//! | `ring` | each core's io_uring instance and task scheduler, which run inside glommio |
+//! | [`large_pages`] | huge pages for I/O buffers |
+//! | [`fairness`] | makes busy tasks yield, so that the ring is polled |
+//! | [`offload`] | background threads for work that would stall an executor |
+//! | [`heap`] | returns unused heap memory to the OS |
+//! | [`lend`] | lends record bytes to another core |
+//! | `memory` | each executor's registered buffer region |
+//! | `glommio_region` | the buffer region when a core uses glommio's rings |
+//! | `pool` | credit-based buffer allocation |
+//! | `chunk` | writable buffers and their immutable, shared form |
+//! | `boxes` | reusable reference-counted allocations |
 //! | `file` | an open file |
-//! | `transfers` | what a ring does with one: the core's own, or glommio's |
-//! | `page_cache` | reads by way of the system's memory, in CPU time that nobody else wants |
-//! | `write_back` | whether writes to the page cache wait for the disk |
-//! | `write_gate` | keeps direct and buffered writes to a file apart |
-//! | `in_place` | how much of a file can be overwritten so that any file's flush makes it durable |
-//! | `disk` | [`RingDisk`]: `engine::io::Disk` over the above |
-//! | [`clock`] | the monotonic clock of the process |
-//! | `failpoint` | ends a test's process at one step of its I/O; nothing in a release |
-//! | `watch` | finds operations that do not end |
-//! | `names` | what blocks (rename, list, fsync of a directory …), for the blocking threads |
-//! | [`data_dir`] | the lock on a data directory and the probe for direct I/O |
-//! | `read_only` | [`ReadOnlyDisk`]: a directory for the engine's readers alone, without a runtime |
-//! | `dir_watch` | looks whether it is still there |
+//! | `transfers` | reads, writes and flushes on either kind of ring |
+//! | `page_cache` | buffered reads that use idle CPU time |
+//! | `write_back` | detects when the kernel throttles buffered writes |
+//! | `write_gate` | prevents concurrent direct and buffered writes to a file |
+//! | `in_place` | finds the part of a file whose overwrites become durable with any flush of the device |
+//! | `disk` | [`RingDisk`]: implements `engine::io::Disk` |
+//! | [`clock`] | the process's monotonic clock |
+//! | `failpoint`, `faults` | crash and fault injection for tests; compiled out of releases |
+//! | `watchdog` | detects operations that exceed their deadline |
+//! | `blocking_fs` | calls that run on blocking threads, such as rename, list and directory fsync |
+//! | [`data_dir`] | the data directory lock and the direct I/O probe |
+//! | `read_only` | [`ReadOnlyDisk`]: reads a data directory without a runtime |
+//! | `dir_watch` | detects a removed or replaced data directory |
 //!
 //! Invariants:
-//! - Every buffer holds a credit for its rounded size before it exists, and keeps it until the
-//!   kernel is done with it, whatever became of the future that asked.
-//! - No operation waits for ever: each has a deadline, after which it goes on unattended.
-//! - Nothing that may block runs on an executor's own thread, but writes to the page cache: `write_back` ends those that wait.
+//! - A buffer acquires a credit for its rounded size before it is allocated. It holds the credit until the kernel
+//!   has finished with it, even if the requesting future is dropped.
+//! - Every operation has a deadline. After it the caller gets an error, and the operation continues in the
+//!   background.
+//! - Buffered writes are the only calls that may block an executor's thread. They are suspended when `write_back`
+//!   detects blocking.
 
 pub mod aside;
 pub mod clock;

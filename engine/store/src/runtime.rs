@@ -113,8 +113,9 @@ pub enum StartError {
     },
     /// The kernel knows io_uring but does not let us use it.
     #[error(
-        "io_uring is forbidden here (errno {errno}): set /proc/sys/kernel/io_uring_disabled to 0, or run the \
-         container with a seccomp profile that allows io_uring_setup, io_uring_enter and io_uring_register"
+        "io_uring is not permitted (errno {errno}): set /proc/sys/kernel/io_uring_disabled to 0, or run \
+         the container with a seccomp profile that allows io_uring_setup, io_uring_enter and \
+         io_uring_register"
     )]
     IoUringForbidden {
         /// EPERM or EACCES.
@@ -127,13 +128,16 @@ pub enum StartError {
         errno: i32,
     },
     /// There is no such CPU.
-    #[error("CPU {cpu} does not exist or is not ours: choose from the CPUs that `nproc` and `lscpu` show")]
+    #[error(
+        "CPU {cpu} does not exist or is not available to this process: choose from the CPUs that `nproc` \
+        and `lscpu` show"
+    )]
     NoSuchCpu {
         /// The number asked for.
         cpu: usize,
     },
     /// Anything else, in the runtime's words.
-    #[error("the executor did not start: {0}")]
+    #[error("failed to start the executor: {0}")]
     Other(String),
 }
 

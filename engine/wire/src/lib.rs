@@ -1,21 +1,20 @@
-//! The Kafka protocol: bytes to types and back, every count bounded.
+//! Encoding and decoding of the Kafka protocol, for both brokers and clients.
 //!
-//! ```text
-//! codec/          how a type lies on the wire: Reader, Writer, Field, List, Records, the `message!` table
-//! api/            what is served: one file per API key, each a table of fields with the versions that carry them
-//! error_code.rs   Kafka's error codes
-//! header.rs       request and response headers
-//! stored/         messages that lie in internal topics
-//! ```
+//! | Module | Purpose |
+//! |---|---|
+//! | `codec` | primitive types, `Reader`, `Writer` and the `message!` macro |
+//! | `api` | requests and responses, one file per API key |
+//! | `error_code` | Kafka's error codes |
+//! | `header` | request and response headers |
+//! | `stored` | the record formats of internal topics |
 //!
-//! Both directions are here: a broker decodes requests and encodes responses, a client the reverse.
-//! The crate has no state, performs no I/O and knows nothing of what is inside a record batch.
+//! The crate is stateless, performs no I/O and treats record batches as opaque bytes.
 //!
-//! Invariants
-//! - A decoder never panics and never allocates more than a constant times the bytes that are left.
-//! - Produce and Fetch are lazily iterated views over the frame; decoding them allocates nothing.
-//! - A record byte is never copied: an encoder leaves a *splice*, a hole of known length in the
-//!   bytes it writes, and the sender puts the record bytes there (`writev`).
+//! Invariants:
+//! - A decoder never panics, and allocates at most a constant multiple of the remaining input.
+//! - Produce and Fetch messages are lazy views of the frame, so decoding them allocates nothing.
+//! - Record bytes are never copied. The encoder leaves a *splice*, a gap of known length, which the sender fills
+//!   using `writev`.
 //!
 //! ```
 //! use wire::{metadata, Message, Reader, Writer};

@@ -1,6 +1,8 @@
-//! Every rule of [`engine::io::Disk`], each a named scenario over any disk, so that the simulator
-//! judges the code that runs. `engine/sim/tests/it/contract.rs` runs them on the simulated disk and
-//! `engine/store/tests/it/contract.rs` on a real one. [`links`] does the same for `engine::io::Network`.
+//! Contract tests for [`engine::io::Disk`], which keep the simulated disk faithful to the real one.
+//!
+//! Each rule is a named scenario that runs on any implementation. `engine/sim/tests/it/contract.rs` runs the
+//! scenarios on the simulated disk, and `engine/store/tests/it/contract.rs` on a real disk. [`links`] holds the
+//! equivalent tests for `engine::io::Network`.
 
 mod files;
 pub mod links;

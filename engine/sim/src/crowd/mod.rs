@@ -1,10 +1,12 @@
-//! [`Crowd`]: a cluster that no machine here could hold. One broker is real, with all of its cores, and votes on the metadata alone,
-//! so it is the controller too. The others are what it notices of them.
+//! [`LargeCluster`] simulates a cluster that is too large to run in full on one machine.
 //!
-//! | file | what |
+//! One broker runs the real code on all of its cores. It is the only voter, and therefore the active controller.
+//! The other brokers are stubs.
+//!
+//! | Module | Purpose |
 //! |---|---|
-//! | `shape` | how many brokers and partitions, and the records that make them |
-//! | `stand_in` | the connections and answers of a broker that is not there |
+//! | `shape` | broker and partition counts, and the metadata records that create them |
+//! | `stub_broker` | the connections and responses of a stub broker |
 
 mod shape;
 mod stand_in;

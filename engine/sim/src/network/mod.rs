@@ -1,14 +1,16 @@
-//! [`Net`]: what lies between the machines of a [`Universe`](crate::Universe). Brokers speak TCP, which keeps the order of a
-//! connection and loses nothing but its end, so connections are what fails here, and never packets.
+//! [`Net`] is the simulated network between the machines of a [`Universe`](crate::Universe).
 //!
-//! | file | what |
+//! Brokers use TCP, which delivers data in order and loses it only when a connection breaks. Faults therefore
+//! apply to connections, not to packets.
+//!
+//! | Module | Purpose |
 //! |---|---|
-//! | `way` | one direction of a connection: what is under way, and what has arrived |
-//! | `state` | all connections: who dials whom, what is due when, what goes wrong |
-//! | `link` | `engine::io::Network` over them |
-//! | `faults` | what goes wrong, and how often it did |
+//! | `pipe` | one direction of a connection, with its in-flight and delivered frames |
+//! | `state` | all connections, scheduled events and fault injection |
+//! | `link` | implements `engine::io::Network` |
+//! | `faults` | fault configuration and counters |
 //!
-//! All of it lies behind one lock, so that a connection can go from core to core as a socket does. It is used by one thread.
+//! Only one thread uses the state. It has a lock so that a connection can move between cores, as a socket can.
 
 mod faults;
 mod link;

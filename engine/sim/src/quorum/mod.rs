@@ -1,18 +1,21 @@
-//! The metadata quorum alone: 1, 3 or 5 voters and those that follow them, each with a disk of its own, over connections that come
-//! late, stall and end. Meanwhile others get a vote or lose it, and disks are exchanged.
+//! Simulates the metadata quorum alone: 1, 3 or 5 voters plus observers, each with its own disk. Connections are
+//! delayed, stall and break, while voters are added or removed and disks are replaced.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | `plan` | what a seed wants to happen, as data |
-//! | `run` | carries it out; in the end everything is healed, and must come to rest |
-//! | `member` | one of them, its machine and its disk |
-//! | `voters` | who is to vote, and whose disk may be lost |
-//! | `links` | what is on its way between them |
-//! | `facts` | what must hold after every event |
+//! | `plan` | the actions generated from a seed |
+//! | `run` | executes the plan, then clears all faults and waits for convergence |
+//! | `member` | one voter or observer, with its machine and disk |
+//! | `voters` | chooses voter changes, and disks that can be lost safely |
+//! | `links` | messages in flight between members |
+//! | `invariants` | the checks that run after every event |
 //!
-//! At most one leader a term; who has voted votes for nobody else in that term, and no term goes back, whatever the voter has been
-//! through; equal images at equal positions; what is committed stays, and every later leader has it. A healed quorum has one
-//! leader, one image, and takes changes.
+//! Invariants:
+//! - Each term has at most one leader.
+//! - A voter votes for at most one candidate per term and its term never decreases, even across crashes.
+//! - Metadata images at the same log position are equal.
+//! - Committed entries are never lost, and every later leader has them.
+//! - Once faults stop, the quorum converges on one leader and one image, and accepts changes.
 
 mod facts;
 mod links;

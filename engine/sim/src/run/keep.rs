@@ -48,7 +48,7 @@ impl std::str::FromStr for Keep {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Keep, String> {
-        let number = |t: &str| t.trim().parse::<usize>().map_err(|_| format!("`{t}` is no number of an act"));
+        let number = |t: &str| t.trim().parse::<usize>().map_err(|_| format!("invalid action number `{t}`"));
         let mut keep = Keep::default();
         for part in text.split(',').filter(|p| !p.is_empty()) {
             if part == "calm" {

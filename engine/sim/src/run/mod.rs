@@ -1,25 +1,31 @@
-//! Whole runs: one machine, its clients, its crashes, all from one seed.
+//! Seeded simulation runs. This folder holds the seed search and the crash simulation of one machine's storage.
+//! The subfolders hold the other simulation modes.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`plan`] | what a seed wants to happen, as data |
-//! | `machine` · `life` | carries it out: acts, stops · starts, compares with what was promised |
-//! | `topic_plan` | the partitions that it wants |
-//! | `topic` · `ledger` | a partition's clients · what they were promised |
-//! | `fold` | what compaction may take of that |
-//! | [`broker`] | the same of a whole broker, whose clients send frames: groups and their commits are there |
-//! | [`cluster`] | the same of three brokers that replicate partitions |
-//! | [`transactions`] | the same of producers with transactions, and of who reads committed records |
-//! | `atlas` | what is damaged on its disk, and what that may cost |
-//! | `upkeep` | what must hold of the work that a shard does by itself |
-//! | [`story`] | what happened; a run in which nothing did proves nothing |
-//! | [`search`] | many seeds on all cores |
-//! | [`keep`] · [`shrink`] | what is left of a plan · leaves out of a failing run what it does not need |
+//! | [`plan`], `topic_plan` | the actions and partitions generated from a seed |
+//! | `machine` | executes the plan |
+//! | `incarnation` | restarts the machine and checks the recovered state against the model |
+//! | `topic` | a partition's clients |
+//! | `ledger` | the model of a partition's acknowledged batches |
+//! | `compaction_model` | the records that compaction may remove |
+//! | [`broker`] | simulation of a complete broker with Kafka clients and consumer groups |
+//! | [`cluster`] | simulation of a replicated cluster |
+//! | [`transactions`] | simulation of transactional producers and `read_committed` consumers |
+//! | `fault_atlas` | injected disk corruption and the data loss that it may cause |
+//! | `maintenance` | checks of a shard's background work |
+//! | [`story`] | coverage counters, which detect runs that exercised too little |
+//! | [`search`] | runs many seeds in parallel |
+//! | [`keep`], [`shrink`] | selects a subset of a plan's actions, and minimizes a failing run |
 //!
-//! After every recovery each acknowledged batch stands at its offset, byte for byte, in order, under its
-//! epoch and to be found by its time; nothing that a consumer saw is gone; no offset was given twice; what
-//! an idempotent producer sends again is not stored twice; log starts and committed offsets never go back;
-//! and in the end a healed machine takes new records. Damage may cost data, but not in silence.
+//! Invariants after every recovery:
+//! - Each acknowledged batch is at its offset, unchanged and in order. It has its leader epoch and can be found
+//!   by timestamp.
+//! - No record that a consumer has read is lost, and no offset is reused.
+//! - Retries of idempotent producers are not duplicated.
+//! - Log start offsets and committed offsets never decrease.
+//! - Corruption may lose data, but the loss is always reported.
+//! - Once faults stop, the machine accepts new records.
 
 mod atlas;
 pub mod broker;

@@ -1,6 +1,7 @@
-//! Settings: their tables, where they come from, and how they are altered.
+//! Tests of setting definitions, precedence and dynamic changes.
 
 mod cluster;
+mod listeners;
 mod security;
 
 use std::collections::BTreeMap;
@@ -123,7 +124,7 @@ fn refused_topic_settings_say_why() {
         ("flush.messages", "0", "at least 1"),
         ("compression.type", "brotli", "one of"),
         ("cleanup.policy", "compacted", "a list of delete, compact"),
-        ("remote.storage.enable", "true", "tiered storage does not exist"),
+        ("remote.storage.enable", "true", "tiered storage is not supported"),
         ("min.insync.replicas", "0", "1 to 32767"),
         ("message.timestamp.type", "Whenever", "one of CreateTime, LogAppendTime"),
         ("min.cleanable.dirty.ratio", "NaN", "from 0 to 1"),
@@ -417,41 +418,14 @@ fn listeners_are_parsed_and_advertised_with_the_port_that_was_bound() {
 }
 
 #[test]
-fn bad_listeners_are_refused_with_the_fix() {
-    let cases: &[(&[(&str, &str)], &str)] = &[
-        (&[("listeners", "0.0.0.0:9092")], "set advertised.listeners=PLAINTEXT://"),
-        (
-            &[("listeners", "CTRL://:9093"), ("controller.listener.names", "CTRL")],
-            "only listeners of controllers",
-        ),
-        (&[("listeners", "PLAINTEXT://[::]:9092")], "clients cannot connect to ::"),
-        (&[("advertised.listeners", "PLAINTEXT://0.0.0.0:9092")], "clients cannot connect"),
-        (&[("advertised.listeners", "OTHER://h:1")], "not among the listeners"),
-        (&[("listeners", "PLAINTEXT://h")], "no port"),
-        (&[("listeners", "PLAINTEXT://h:99999")], "not a port"),
-        (&[("listeners", "://h:1")], "no listener name"),
-        (&[("listeners", "PLAINTEXT://::1:9092")], "brackets"),
-        (&[("listeners", "PLAINTEXT://a/b:9092")], "not a host"),
-        (&[("listeners", "PLAINTEXT://h:1,PLAINTEXT://h:2")], "two listeners are named"),
-        (&[("listeners", "")], "1 to 16"),
-        (&[("listeners", "INSIDE://h:1")], "no protocol"),
-        (&[("listener.security.protocol.map", "PLAINTEXT:TLS")], "is none of PLAINTEXT"),
-        (&[("listeners", "SSL://h:1")], "has no key"),
-        (&[("listeners", "SASL_PLAINTEXT://h:1")], "say how"),
-        (&[("log.dirs", "/a,/b")], "only one data directory"),
-        (&[("num.partition", "4")], "did you mean num.partitions?"),
-    ];
-    for (settings, reason) in cases {
-        let error = broker(settings).expect_err(reason);
-        assert!(error.reason.contains(reason), "{error}");
-    }
-}
-
-#[test]
-fn the_documentation_page_has_a_row_for_each_setting() {
+fn the_documentation_page_lists_each_setting() {
     let page = docs::page();
+    let (tables, ignored) = page.split_once("\n## Ignored settings\n").unwrap();
     for def in topic::DEFS.iter().chain(own_group::DEFS).chain(broker::defs().iter().copied()) {
-        assert!(page.contains(&format!("| `{}` |", def.name)), "{}", def.name);
+        match def.support {
+            Support::Works => assert!(tables.contains(&format!("\n| `{}` |", def.name)), "{}", def.name),
+            _ => assert!(ignored.contains(&format!("`{}`", def.name)), "{}", def.name),
+        }
     }
 }
 
@@ -536,7 +510,11 @@ fn a_running_broker_keeps_unknown_settings_for_whoever_knows_them_but_not_slips(
     let full: BTreeMap<String, String> =
         (0..1000).map(|n| (format!("plug.in.{n}.x"), "1".to_owned())).collect();
     assert!(
-        start.alter(&full, &set("a.setting.of.tomorrow")).unwrap_err().reason.contains("are kept already")
+        start
+            .alter(&full, &set("a.setting.of.tomorrow"))
+            .unwrap_err()
+            .reason
+            .contains("stored unknown settings")
     );
 }
 

@@ -41,7 +41,7 @@ fn each_listener_has_its_own_security() {
 fn kerberos_is_refused_by_name_where_clients_log_in() {
     let kerberos = ("sasl.enabled.mechanisms", "GSSAPI");
     let refused = broker(&[kerberos, ("listeners", "SASL_PLAINTEXT://h:1")]).unwrap_err().to_string();
-    assert!(refused.contains("Kerberos does not exist"), "{refused}");
+    assert!(refused.contains("Kerberos is not supported"), "{refused}");
     assert!(broker(&[kerberos]).is_ok(), "it is Kafka's default, which generated files write out");
 }
 

@@ -79,7 +79,7 @@ impl Draft<'_> {
         let (group, place) = (self.group, self.place);
         if self.was != Some(&self.member) {
             if place.is_full {
-                let text = "The coordinator keeps as much for members as it may.".to_owned();
+                let text = "The coordinator has reached its memory limit for group members.".to_owned();
                 return Err(Refusal::new(GroupError::GroupMaxSizeReached, text));
             }
             self.step.changes.push(Change::Member(Box::new(self.member.clone())));
@@ -169,7 +169,7 @@ impl Draft<'_> {
             && !regexes.contains_key(pattern)
         {
             if regexes.len() >= REGEXES_PER_GROUP_MAX {
-                let text = format!("A group may have {REGEXES_PER_GROUP_MAX} regular expressions.");
+                let text = format!("A group may have at most {REGEXES_PER_GROUP_MAX} regular expressions.");
                 return Err(Refusal::new(GroupError::InvalidRegularExpression, text));
             }
             if !self.place.patterns.has(pattern) {
@@ -186,7 +186,8 @@ impl Draft<'_> {
                 }
                 Looked::TooMany if regexes.contains_key(&pattern) => continue,
                 Looked::TooMany => {
-                    let text = "SubscribedTopicRegex matches more topics than a group may have.".to_owned();
+                    let text =
+                        "SubscribedTopicRegex matches more topics than a group may subscribe to.".to_owned();
                     return Err(Refusal::new(GroupError::InvalidRegularExpression, text));
                 }
             };

@@ -1,34 +1,34 @@
-//! Groups of the new protocol (KIP-848): the coordinator assigns, members follow at their own pace.
+//! The consumer group protocol (KIP-848). The coordinator computes a target assignment, and each member converges
+//! on it independently.
 //!
-//! ```text
-//!   group epoch ──▶ target assignment ──▶ members, one by one
-//!   rises when members,   what each shall      what each has: gives up first, is granted what
-//!   subscriptions or      have at that epoch   others have given up, then is in the epoch
-//!   topics change
-//! ```
+//! 1. The group epoch increases when members, subscriptions or topics change.
+//! 2. The assignor computes the target assignment for that epoch.
+//! 3. Each member revokes the partitions that it loses, then moves to the new epoch. It receives new partitions
+//!    as their previous owners revoke them.
 //!
-//! Everything is in one request, the heartbeat. It is planned against the group as it is and yields
-//! changes; they become records, and are made when those are durable. A group makes one such step at
-//! a time: what comes meanwhile waits in its line. A replayed record is the same change.
+//! Heartbeats drive the protocol. Each is evaluated against the current state to produce a *step*: a list of
+//! changes that are written as records and applied once durable. A group has one step in flight at a time, and
+//! other requests queue until it completes. Replay applies the same changes.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | `member` | a member, and what it has |
-//! | `state` | the group: members, targets |
-//! | `change` | a change, and the record that it is |
-//! | `heartbeat` | what a member asks, and what is refused |
-//! | `draft` | a step: epoch, target, reconciliation |
-//! | `reconcile` | how one member moves towards its target |
-//! | `classic` | members of the classic protocol, while a group migrates |
-//! | `topics` | which topics are meant: by name and by pattern; their hash |
-//! | `patterns` | which topics a pattern matches |
-//! | `mend` | a group whose records contradict each other |
-//! | `assign` | the assignors `uniform` and `range` |
-//! | `session`, `sessions` | signs of life, and the time to give partitions up |
+//! | `member` | a member's metadata and current assignment |
+//! | `state` | the group's members and target assignment |
+//! | `change` | state changes and their records |
+//! | `heartbeat` | validates and handles ConsumerGroupHeartbeat |
+//! | `draft` | computes a step: epoch, target assignment and reconciliation |
+//! | `reconcile` | moves one member towards its target assignment |
+//! | `classic` | classic protocol members during a migration |
+//! | `topics` | resolves subscriptions to topics and hashes them |
+//! | `patterns` | matches regular expression subscriptions |
+//! | `repair` | repairs a group whose replayed records are inconsistent |
+//! | `assign` | the `uniform` and `range` assignors |
+//! | `session`, `sessions` | session and revocation timeouts |
 //!
-//! Invariants: a partition is held (assigned, or still to be given up) by one member at a time; a
-//! member's epoch never exceeds the target's, nor the target's the group's; a member has nothing to
-//! give up unless it is in [`Phase::Revoking`].
+//! Invariants:
+//! - A partition has at most one owner, including while it is being revoked.
+//! - Member epoch ≤ target assignment epoch ≤ group epoch.
+//! - Only a member in [`Phase::Revoking`] has partitions pending revocation.
 
 mod assign;
 mod change;

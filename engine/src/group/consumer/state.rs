@@ -200,16 +200,16 @@ impl ConsumerGroup {
     /// Asserts what must hold between any two events.
     pub(crate) fn assert_consistent(&self) {
         let held: usize = self.holdings.values().map(|h| h.held().count()).sum();
-        assert_eq!(held, self.held.len(), "a partition is held twice");
-        assert!(self.target_epoch <= self.epoch, "a target of an epoch to come");
+        assert_eq!(held, self.held.len(), "a partition has two owners");
+        assert!(self.target_epoch <= self.epoch, "the target assignment epoch exceeds the group epoch");
         for (id, holding) in &self.holdings {
-            assert!(self.members.contains_key(id), "{id} has partitions and is no member");
-            assert!(holding.epoch <= self.target_epoch, "{id} is ahead of the target");
+            assert!(self.members.contains_key(id), "{id} owns partitions but is not a member");
+            assert!(holding.epoch <= self.target_epoch, "the epoch of member {id} exceeds the target epoch");
             assert!(holding.phase == Phase::Revoking || holding.revoking.is_empty());
         }
         assert!(
             self.statics.values().all(|id| self.members.contains_key(id)),
-            "a static member that is none"
+            "a static instance ID maps to an unknown member"
         );
     }
 }

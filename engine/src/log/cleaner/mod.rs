@@ -1,23 +1,25 @@
-//! Log compaction: the latest record of each key, decided without touching a file.
+//! Log compaction logic, without I/O.
 //!
-//! A round reads the dirty part of a log and notes the latest offset of each key ([`Fill`] into an
-//! [`OffsetMap`]); then it reads all segments below the map's end and writes what survives
-//! ([`Survivors`]), a [`Group`] of segments at a time into one.
+//! A compaction round has two passes. First [`OffsetMapBuilder`] scans the dirty part of the log and stores each
+//! key's latest offset in an [`OffsetMap`]. Then [`RecordFilter`] filters all segments below the map's end
+//! offset, and each [`SegmentGroup`] is rewritten as one segment.
 //!
-//! | file | what it decides |
+//! | Module | Purpose |
 //! |---|---|
-//! | `plan` | what may be compacted, whether it is due, which segments become one |
-//! | `map` | the latest offset of each key, in memory of a fixed size |
-//! | `fill` | which keys are noted in it |
-//! | `round` | what a round knows when it judges |
-//! | `survivors` | which batches and records stay |
-//! | `transactions` | what was aborted, which markers nobody needs |
-//! | `throttle` | how fast it may read and write |
-//! | `swap` | what is stored while files change their names |
+//! | `plan` | finds the cleanable range, decides whether compaction is due, and groups segments |
+//! | `map` | the fixed-size map from key to latest offset |
+//! | `map_builder` | fills the map |
+//! | `round` | the inputs of a round |
+//! | `survivors` | selects the batches and records to retain |
+//! | `transactions` | tracks aborted transactions and removable markers |
+//! | `throttle` | limits the I/O rate |
+//! | `swap` | the persisted state that makes segment replacement crash-safe |
 //!
-//! Invariants: no record moves to another offset; a batch's last offset stays with it; the latest record of
-//! a key below the map's end stays until its tombstone's time has come; what cannot be read stays as it is;
-//! running a round again over its own outcome, at the same time, changes nothing.
+//! Invariants:
+//! - A record keeps its offset, and a batch keeps its last offset.
+//! - A key's latest record is retained unless it is an expired tombstone.
+//! - Unreadable batches are retained unchanged.
+//! - Repeating a round on its own output, with the same current time, changes nothing.
 
 mod fill;
 mod map;

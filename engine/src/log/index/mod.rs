@@ -1,17 +1,17 @@
-//! A segment's two sparse indexes, and its index of aborted transactions, in Kafka's formats.
+//! A segment's sparse offset and time indexes and its aborted transaction index, in Kafka's formats.
 //!
 //! | `.index` bytes | field | | `.timeindex` bytes | field |
 //! |---|---|---|---|---|
 //! | 0–3 | offset − base offset | | 0–7 | largest timestamp so far, ms |
 //! | 4–7 | position in the `.log` | | 8–11 | last offset of its batch − base offset |
 //!
-//! An entry is due at the first batch after more than `index.interval.bytes` of others. The offset
-//! entry names that batch's *last* offset and its position; the time entry, written at the same
-//! moment, at a roll and at a clean stop, names the largest timestamp so far if it rose since.
-//! Both therefore rise strictly, and a lookup is for the largest entry not above the target.
+//! A batch is indexed once more than `index.interval.bytes` have been appended since the previous entry. The
+//! offset entry holds the batch's *last* offset and its position. If the largest timestamp has increased, a time
+//! entry is added at the same point, and also on a roll or a clean shutdown. Both indexes are therefore strictly
+//! increasing, and a lookup returns the largest entry that does not exceed the target.
 //!
-//! Files grow in whole 4 KiB blocks. What is younger lives in an [`IndexTail`], in memory and in
-//! the checkpoint. A block is 341⅓ time entries, so they may straddle two.
+//! Index files grow in whole 4 KiB blocks. Newer entries stay in an [`IndexTail`], in memory and in the
+//! checkpoint. A block holds 341⅓ time entries, so an entry can span two blocks.
 
 mod aborted;
 mod entry;

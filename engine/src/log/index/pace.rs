@@ -115,7 +115,7 @@ impl IndexPace {
     }
 
     pub(in crate::log) fn decode(from: &mut Cursor<'_>) -> Result<IndexPace, Malformed> {
-        const WHAT: &str = "index pace";
+        const WHAT: &str = "index interval state";
         let bytes_since_entry = from.u32(WHAT)?;
         let max = TimestampOffset { timestamp: from.i64(WHAT)?, offset: Offset(from.i64(WHAT)?) };
         let last_time = from.i64(WHAT)?;

@@ -45,7 +45,7 @@ impl GroupSums {
     /// Reads the sums of so many entries.
     pub(super) fn decode(from: &mut Cursor<'_>, entries: usize) -> Result<GroupSums, Malformed> {
         let groups = entries.div_ceil(GROUP_ENTRIES);
-        let sums = (0..groups).map(|_| from.u32("sums of aborted transactions"));
+        let sums = (0..groups).map(|_| from.u32("transaction index checksums"));
         Ok(GroupSums(Some(sums.collect::<Result<_, _>>()?)))
     }
 }

@@ -6,7 +6,7 @@ use crate::base::Offset;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProducerError {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER (45): a gap, a retry of which nothing is known, or a new epoch that does not begin at 0.
-    #[error("producer {producer} epoch {epoch}: sequence {got} after {last}")]
+    #[error("producer {producer} epoch {epoch}: out-of-order sequence {got} after {last}")]
     OutOfOrder {
         /// The producer id.
         producer: i64,
@@ -19,7 +19,9 @@ pub enum ProducerError {
     },
     /// DUPLICATE_SEQUENCE_NUMBER (46): a retry whose records are there, and where is forgotten. Clients take it for success, so
     /// they may hear it once all that is below `end` is safe.
-    #[error("producer {producer} epoch {epoch}: sequence {got} was appended long ago")]
+    #[error(
+        "producer {producer} epoch {epoch}: sequence {got} is a duplicate whose offset is no longer known"
+    )]
     Old {
         /// The producer id.
         producer: i64,
@@ -51,13 +53,15 @@ pub enum ProducerError {
         got: i32,
     },
     /// INVALID_TXN_STATE (48): a batch without a transaction while one is open.
-    #[error("producer {producer} has a transaction open, and the batch is in none")]
+    #[error("producer {producer} sent a non-transactional batch while its transaction is open")]
     NotInTransaction {
         /// The producer id.
         producer: i64,
     },
     /// POLICY_VIOLATION (44): the partition, or its core, has as many transactions open as it can remember.
-    #[error("producer {producer} cannot begin a transaction here: too many others are open")]
+    #[error(
+        "producer {producer} cannot begin a transaction on this partition: too many transactions are open"
+    )]
     TooManyOpen {
         /// The producer id.
         producer: i64,

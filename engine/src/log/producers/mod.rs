@@ -1,20 +1,23 @@
-//! What a partition remembers of its idempotent producers (KIP-98), so that a retry is answered
-//! with the original offset instead of being appended twice.
+//! A partition's producer state (KIP-98). It detects retries of idempotent producers, which receive the original
+//! offset instead of being appended twice.
 //!
-//! Per producer id: its epoch and its last five batches, as many as a producer may have in flight.
-//! Invariants: at most [`PRODUCERS_MAX`] entries and [`BATCHES_KEPT`] batches each, whose offsets
-//! rise; an entry's epoch is that of its newest batch or marker, if it has any.
+//! For each producer ID the table holds the epoch and the last five batches, which is the most that a producer
+//! may have in flight.
 //!
-//! | file | decides |
+//! | Module | Purpose |
 //! |---|---|
-//! | `table` | what is to be done with a batch |
-//! | `ends` | how transactions begin and end |
-//! | `error` | why a batch or a marker is refused |
-//! | `entry`, `marker` | what is remembered of one producer |
-//! | `displaced` | which older batches are kept to go back to an earlier offset |
-//! | `transactions` | which transactions are open, and what is below all that are undecided |
-//! | `stored` | all of it in a checkpoint |
+//! | `table` | checks a batch's epoch and sequence number |
+//! | `txn_boundaries` | updates the table when a transaction begins or ends |
+//! | `error` | reasons for rejecting a batch or marker |
+//! | `entry`, `marker` | the state of one producer |
+//! | `displaced` | older batches that are needed to roll the state back to an earlier offset |
+//! | `transactions` | open transactions and the last stable offset |
+//! | `stored` | the checkpoint encoding |
 //! | `snapshot` | Kafka's `.snapshot` file |
+//!
+//! Invariants:
+//! - There are at most [`PRODUCERS_MAX`] entries, each with at most [`BATCHES_KEPT`] batches in offset order.
+//! - An entry has the epoch of its newest batch or marker, if there is one.
 
 mod displaced;
 mod ends;

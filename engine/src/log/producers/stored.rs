@@ -154,7 +154,7 @@ fn encode_flags(flags: u8, marker: Option<MarkerMemo>, out: &mut Vec<u8>) {
 }
 
 fn decode_flags(from: &mut Cursor<'_>) -> Result<(u8, Option<MarkerMemo>), Malformed> {
-    let malformed = from.malformed("flags of a producer");
+    let malformed = from.malformed("producer flags");
     let flags = from.u8(WHAT)?;
     if flags >= 2 * FORGOTTEN {
         return Err(malformed);

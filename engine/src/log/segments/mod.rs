@@ -1,4 +1,4 @@
-//! The segments of a partition, and where the next batch goes.
+//! A partition's segment list, which decides where the next batch is appended and when to roll.
 
 use std::collections::VecDeque;
 
@@ -84,7 +84,7 @@ pub struct AppendPlan {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PlaceError {
     /// It alone is larger than a segment may be.
-    #[error("a batch of {bytes} bytes does not fit a segment of {limit}")]
+    #[error("a batch of {bytes} bytes exceeds the segment size of {limit} bytes")]
     LargerThanSegment {
         /// The batch.
         bytes: u64,
@@ -93,7 +93,10 @@ pub enum PlaceError {
     },
     /// It was already applied, or does not continue the log: its offsets or its place do not match
     /// the end. On replay that is damage.
-    #[error("batch {base}..={last} at {place:?} does not continue the log, which ends at {end}, {active:?}")]
+    #[error(
+        "batch {base}..={last} at {place:?} does not continue the log, which ends at offset {end} \
+        ({active:?})"
+    )]
     Discontinuous {
         /// Its first offset.
         base: Offset,
@@ -331,7 +334,7 @@ impl Segments {
 
     /// The log goes on at `end`, in a new segment; what was before it is not there.
     pub fn skip_to(&mut self, end: Offset, now: Now) {
-        assert!(self.end <= end, "no offset is given twice");
+        assert!(self.end <= end, "skipping backwards would reuse offsets");
         self.end = end;
         self.roll(now);
         self.drop_before(end);
@@ -343,7 +346,7 @@ impl Segments {
     /// # Panics
     /// If `end` is not between the start of the segment with these indexes and the end.
     pub fn cut(&mut self, end: Offset, last: Option<(&IndexTail, u32)>, now: Now) {
-        assert!(end <= self.end, "{end} lies behind {}", self.end);
+        assert!(end <= self.end, "cannot truncate to {end}, past the log end {}", self.end);
         self.end = end;
         let Some((index, bytes)) = last else {
             self.list.clear();

@@ -1,5 +1,5 @@
-//! Records and images read back; hostile bytes are refused. What the log keeps on a disk that fails is a test of the
-//! simulator's.
+//! Tests that records and images round-trip and that malformed input is rejected. The simulator covers the
+//! metadata log under disk faults.
 
 mod formats;
 mod images;

@@ -1,5 +1,5 @@
-//! Batches that are honest pass and read back as they were built; every lie has its refusal; random
-//! damage neither panics nor inflates beyond its bound.
+//! Tests that valid batches round-trip, that each kind of invalid batch is rejected, and that random corruption
+//! neither panics nor exceeds the decompression limit.
 
 mod compressed;
 mod hostile;

@@ -1,4 +1,4 @@
-//! Decisions against a plain reading of the same rules, from seeds; logins; limits.
+//! Tests of SASL and quotas, and seeded comparisons of the authorizer with a simple reference model.
 
 mod access;
 mod limits;

@@ -1,21 +1,23 @@
-//! One ring a core for all that is waited for often: transfers, flushes, sockets, timers and the tasks that wait for them.
+//! One io_uring instance and task scheduler per core, for disk I/O, flushes, sockets and timers.
 //!
-//! glommio stays the runtime: it starts the threads and pins them, and what blocks is done by its threads. But a task of
-//! its own that waits for its own rings costs many calls of the kernel, most of them for going to sleep. So the
-//! broker's tasks are ours, and run where glommio would sleep. What that gives is in `engine/docs/architecture.md`.
+//! glommio starts and pins the threads and runs blocking calls. However, waiting on its rings costs many system
+//! calls, mostly for going to sleep. The broker's tasks therefore use this scheduler, which runs at the point
+//! where glommio would sleep. See `docs/internals/architecture.md`.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | `uring` | the kernel's ring: what is asked of it, and what it has done |
-//! | `ops` | operations under way, and the memory that the kernel uses meanwhile |
-//! | `tasks` | tasks, and wakes from other threads |
-//! | `timers` | who waits for a time |
-//! | `guest` | glommio: when it has its turn, and what it does for a core |
-//! | `kind` | whose ring it is: old kernels get glommio's |
-//! | `borrowed` | the turns of a core that has those |
+//! | `uring` | submissions and completions |
+//! | `ops` | in-flight operations and their buffers |
+//! | `tasks` | tasks and cross-thread wakeups |
+//! | `timers` | the timer queue |
+//! | `glommio_bridge` | passes control and work between this scheduler and glommio |
+//! | `kind` | selects the kind of ring; old kernels use glommio's |
+//! | `fallback` | schedules tasks on a core that uses glommio's rings |
 //!
-//! Invariants: a core's ring is touched by its own thread only; what the kernel may still use is kept until it says that it is
-//! through, whoever has given up; whoever is woken runs after the ring was looked at, not before, once a turn is over.
+//! Invariants:
+//! - Only a core's own thread accesses its ring.
+//! - An operation's resources live until the kernel completes it, even if the caller has dropped its future.
+//! - When a time slice ends, the ring is polled before any more tasks run.
 
 mod borrowed;
 mod guest;

@@ -151,7 +151,7 @@ impl Uring {
                 match error.raw_os_error() {
                     // The time is over, a signal came, or the kernel has no room before we have taken something.
                     Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => {}
-                    _ => panic!("the core's ring: {error}"),
+                    _ => panic!("io_uring_enter failed: {error}"),
                 }
             }
             for entry in self.ring.completion() {

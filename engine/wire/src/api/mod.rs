@@ -1,5 +1,5 @@
-//! What is served. One file per API key; each struct is a table of fields with the versions that
-//! carry them, under Kafka's names. [`ApiKey`] is the visible list of keys and versions.
+//! The supported Kafka APIs, one file per API key. Each struct lists its fields under Kafka's names, with the
+//! versions that include them. [`ApiKey`] lists the supported keys and versions.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

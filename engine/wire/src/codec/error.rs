@@ -7,7 +7,7 @@ use crate::ApiKey;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// A fixed-size value or a length runs past the end.
-    #[error("{need} bytes wanted at {at}, {left} left")]
+    #[error("truncated message: {need} bytes needed at byte {at}, {left} left")]
     Short {
         /// Position of the value.
         at: usize,
@@ -17,7 +17,10 @@ pub enum DecodeError {
         left: usize,
     },
     /// An array cannot fit: even its smallest elements would take more bytes than are left.
-    #[error("{count} elements of at least {size_min} bytes claimed at {at}, {left} bytes left")]
+    #[error(
+        "array at byte {at} declares {count} elements of at least {size_min} bytes each, but only {left} \
+        bytes are left"
+    )]
     Count {
         /// Position behind the count.
         at: usize,
@@ -29,7 +32,7 @@ pub enum DecodeError {
         left: usize,
     },
     /// An array or a list of tags is longer than the protocol allows.
-    #[error("{count} elements claimed at {at}, at most {max} allowed")]
+    #[error("array at byte {at} declares {count} elements, but at most {max} are allowed")]
     CountMax {
         /// Position behind the count.
         at: usize,
@@ -39,7 +42,7 @@ pub enum DecodeError {
         max: u32,
     },
     /// A length below -1.
-    #[error("length {length} at {at}")]
+    #[error("invalid length {length} at byte {at}")]
     Length {
         /// Position behind the length.
         at: usize,
@@ -47,31 +50,31 @@ pub enum DecodeError {
         length: i32,
     },
     /// Null where the version has no null.
-    #[error("null at {at}, which is not nullable in this version")]
+    #[error("null at byte {at} in a field that is not nullable in this version")]
     Null {
         /// Position behind the null.
         at: usize,
     },
     /// A stored message of a version that this build does not know.
-    #[error("stored message of unknown version {version}")]
+    #[error("stored message has unknown version {version}")]
     StoredVersion {
         /// The version.
         version: i16,
     },
     /// A varint that does not end within five bytes or exceeds 32 bits.
-    #[error("varint at {at} exceeds 32 bits")]
+    #[error("varint at byte {at} exceeds 32 bits")]
     Varint {
         /// Position of its first byte.
         at: usize,
     },
     /// A string that is not UTF-8.
-    #[error("string at {at} is not UTF-8")]
+    #[error("string at byte {at} is not valid UTF-8")]
     Utf8 {
         /// Position of its first byte.
         at: usize,
     },
     /// A tagged field whose value does not fill its size.
-    #[error("tag {tag} at {at} announced {size} bytes, its value took {used}")]
+    #[error("tagged field {tag} at byte {at} declares {size} bytes, but its value has {used}")]
     TagSize {
         /// Position of the value.
         at: usize,
@@ -83,10 +86,10 @@ pub enum DecodeError {
         used: usize,
     },
     /// An API key that is not served.
-    #[error("API key {0} is not served")]
+    #[error("API key {0} is not supported")]
     ApiKey(i16),
     /// A version outside the served range.
-    #[error("{key:?} version {version} is not served")]
+    #[error("{key:?} version {version} is not supported")]
     Version {
         /// The API.
         key: ApiKey,

@@ -1,8 +1,8 @@
-//! How a value lies on the wire.
+//! The wire encoding of the protocol's primitive types.
 //!
-//! Everything is big-endian. A *flexible* version writes lengths as unsigned varints of n + 1 (0 is
-//! null) and closes every struct with tagged fields; a *classic* version writes fixed lengths (-1 is
-//! null) and has no tags.
+//! Numbers are big-endian. A *flexible* version encodes a length n as the unsigned varint n + 1 (0 is null) and
+//! ends every struct with tagged fields. A *classic* version uses fixed-size lengths (-1 is null) and has no
+//! tags.
 //!
 //! | type   | classic             | flexible                    |
 //! |--------|---------------------|-----------------------------|
@@ -12,8 +12,8 @@
 //! | struct | fields              | fields, tagged fields       |
 //! | tags   | absent              | uvarint count, then (uvarint tag, uvarint size, bytes) ascending |
 //!
-//! Invariants: a count is believed only if `count * smallest element` fits into the bytes left, a
-//! length only if that many bytes are left; arrays stop at [`ARRAY_MAX`], tags at [`TAGS_MAX`].
+//! The decoder accepts a count or length only if the remaining input could hold that many elements or bytes.
+//! Arrays are limited to [`ARRAY_MAX`] elements, and structs to [`TAGS_MAX`] tags.
 
 mod error;
 #[macro_use]

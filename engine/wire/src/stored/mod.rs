@@ -1,5 +1,5 @@
-//! Messages that lie in internal topics, in Kafka's own formats, so that tools which read those
-//! topics work. Each is a version number (i16) and the fields of that version.
+//! The keys and values stored in internal topics. They use Kafka's formats, so that existing tools can read these
+//! topics. Each starts with an i16 version, followed by that version's fields.
 
 pub mod consumer_group;
 pub mod consumer_protocol;

@@ -1,21 +1,25 @@
-//! Whole runs of the very broker that `ringlog serve` runs: its clients speak Kafka's frames to it, and it crashes.
+//! Crash simulation of one complete broker. It runs the same code as `ringlog serve`, and its clients use the
+//! Kafka protocol.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`plan`] | what a seed wants to happen, as data |
-//! | `machine` | carries it out: starts, acts, stops; and in the end everybody is answered |
-//! | `clients` | how clients reach the broker: each request is answered, or its connection closed |
-//! | `topics` | the topics that there are, and who creates, alters, grows and deletes them |
-//! | `partition` | what was sent to a partition, and what its clients were promised |
-//! | `producer` · `consumer` | who writes · reads |
-//! | `damage` | what was damaged on its disk, and what that may cost them |
-//! | `groups` | asks coordinators |
-//! | `crew` · `commits` | members of groups · what groups committed, and what they were promised |
+//! | [`plan`] | the actions generated from a seed |
+//! | `machine` | executes the plan, starting and stopping the broker |
+//! | `clients` | client connections; every request must get a response or a disconnect |
+//! | `topics` | creates, alters, expands and deletes topics |
+//! | `partition` | the model of a partition's sent and acknowledged batches |
+//! | `producer`, `consumer` | producer and consumer workloads |
+//! | `corruption` | injected disk corruption and the data loss that it may cause |
+//! | `groups` | group coordinator requests |
+//! | `group_members` | consumer group members |
+//! | `commits` | the model of committed offsets |
 //!
-//! After every start each acknowledged batch stands at its offset, once, byte for byte and in order; nothing that a
-//! consumer saw is gone; no offset was given twice; what is committed is not older than what was promised; a topic is
-//! there if its creation was answered and gone if its deletion was. Where the disk was damaged, an error is an answer too, and
-//! wrong records never are.
+//! Invariants after every restart:
+//! - Each acknowledged batch is at its offset, exactly once, unchanged and in order.
+//! - No record that a consumer has read is lost, and no offset is reused.
+//! - A committed offset is no older than the last acknowledged commit.
+//! - Acknowledged topic creations and deletions are in effect.
+//! - After disk corruption the broker may return errors, but never wrong records.
 
 mod clients;
 mod commits;

@@ -1,26 +1,33 @@
-//! One to five brokers that share one metadata log and replicate partitions, each on a machine of its own.
+//! Simulates a cluster of one to five brokers, each on its own machine, with a metadata quorum and replication.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
 //! | [`features`] | the workloads and faults from which each seed draws a subset |
-//! | [`plan`] | what a seed wants to happen, as data |
-//! | `run` | carries it out; in the end everything is healed, and must come to rest |
-//! | `machines` · `workload` | starts, stops and faults of the brokers · the partitions and their clients |
-//! | `brokers` | the brokers that run, and how clients reach them |
-//! | `ledger` | what was sent to a partition, and what its clients were told |
-//! | `producer` · `consumer` · `committer` | who writes · reads · commits offsets |
+//! | [`plan`] | the actions generated from a seed |
+//! | `run` | executes the plan, then clears all faults and waits for convergence |
+//! | `machines` | broker starts, stops and faults |
+//! | `workload` | the partitions and their clients |
+//! | `brokers` | the running brokers and client connections to them |
+//! | `ledger` | the model of a partition's sent and acknowledged batches |
+//! | `producer`, `consumer`, `committer` | clients that produce, fetch and commit offsets |
 //! | `members` | a consumer group |
-//! | `transactor` · `keyed_writer` · `auditor` | the keyed topic's transactional producers · its other producers · its consumer |
+//! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
+//! | `auditor` | the keyed topic's consumer |
 //! | `history` | the records that the keyed topic must serve after transactions and compaction |
-//! | `fetch` · `read_back` | one Fetch · the final read of every replica at both isolation levels |
-//! | `admin` | who creates topics, and deletes records |
-//! | `mover` | who gives partitions other replicas |
-//! | `look` | what must hold of all replicas at any time, and at rest |
+//! | `fetch` | a single Fetch request |
+//! | `read_back` | the final read of every replica at both isolation levels |
+//! | `admin` | creates topics and deletes records |
+//! | `reassigner` | reassigns partitions |
+//! | `invariants` | checks of all replicas, during the run and after convergence |
 //!
-//! What all in-sync replicas had to have when it was acknowledged stays at its offset, whoever leads later. What a consumer saw
-//! stays too. No batch of an idempotent producer is there twice. Of a transaction everything counts or nothing, in all partitions and
-//! for its offset. Replicas hold the same bytes where they hold the same offset. A
-//! healed cluster has all replicas in sync and where they shall be, and shows all that they have, within [`REST`].
+//! Invariants:
+//! - A batch that was acknowledged with `acks=all`, or read by a consumer, keeps its offset across leader
+//!   changes.
+//! - Batches of idempotent producers are never duplicated.
+//! - A transaction is atomic across its partitions and its offset commit.
+//! - Replicas hold the same bytes at the same offset.
+//! - Within [`REST`] after faults stop, all replicas are in the ISR and on their assigned brokers, and each high
+//!   watermark has reached the log end.
 
 mod admin;
 mod auditor;

@@ -1,24 +1,23 @@
-//! Transactions over one machine's storage: producers begin, commit and abort, consumers read committed records, and the machine
-//! crashes.
+//! Simulates transactions on one machine's storage. Producers begin, commit and abort transactions, and consumers
+//! read committed records, while the machine crashes and restarts.
 //!
-//! | file | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`plan`] | what a seed wants to happen |
-//! | `partitions` | which there are |
-//! | `run` | carries it out |
-//! | [`trouble`] | what a rough disk does meanwhile |
-//! | `model` | what a partition holds, as its clients know it, and what must hold |
-//! | `consumer` | takes the records of aborted transactions out of an answer, as Kafka's consumers do |
+//! | [`plan`] | the actions generated from a seed |
+//! | `partitions` | the partitions of a run |
+//! | `run` | executes the plan |
+//! | [`disk_faults`] | the disk faults that `--rough` injects |
+//! | `model` | a partition's expected contents and invariants |
+//! | `consumer` | filters aborted records out of a response, as Kafka's consumers do |
 //!
-//! What must hold, after every recovery and of every read in between:
+//! Invariants after every recovery and every read:
+//! - The last stable offset is the first offset of the earliest transaction that is open or whose marker is above
+//!   the high watermark. Without such a transaction it is the high watermark. Only truncation lowers it.
+//! - A `read_committed` consumer receives every committed record, and none from an open or aborted transaction.
+//! - Each open transaction is tracked with its producer epoch and first offset.
 //!
-//! - the last stable offset is the high watermark, or where the first transaction begins that is open or whose marker is above it; it
-//!   never goes back, unless the log is cut;
-//! - who reads committed records is given each of them, and none of a transaction that is open or was aborted;
-//! - each open transaction is known, with its producer's epoch and its first offset.
-//!
-//! On a rough disk a read, a cut or a start may be refused. What is answered must hold all the same, and once the disk is healed all is read
-//! that lasting damage does not stand before.
+//! With disk faults a read, truncation or startup may fail, but successful results must still be correct. Once
+//! faults stop, all records before any permanent corruption must be readable.
 
 pub(in crate::run) mod consumer;
 mod model;

@@ -1,7 +1,7 @@
-//! The assignors of the coordinator: who shall read which partition.
+//! Server-side partition assignors.
 //!
-//! Both give every partition of a topic to exactly one of the topic's subscribers, and give the same
-//! answer to the same question. `range` and `uniform` say how many each gets; `racks` sees to it that those lie near.
+//! `range` and `uniform` are deterministic, and assign each partition to exactly one subscriber of its topic.
+//! `racks` then swaps partitions to improve rack locality, without changing how many each member has.
 
 mod racks;
 mod range;
