@@ -1,13 +1,16 @@
-//! Signed tokens (JWT, RFC 7519), and the keys that sign them (RFC 7517).
+//! Validates signed tokens (JWT, RFC 7519) against an issuer's public keys (JWKS, RFC 7517).
 //!
-//! A key says which signatures it makes. So nobody can have a public key taken for a shared secret, or leave the
-//! signature out.
+//! Each key accepts only the algorithms of its type, so a token cannot select `none` or have a public key used as an HMAC secret.
+//!
+//! `jsonwebtoken` verifies the signatures. Its `decode` function is not used, because it rejects ES512, which Kafka accepts, and
+//! checks `exp` and `nbf` against the system clock instead of the engine's.
 
 use std::collections::BTreeSet;
 
-use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use serde_json::Value;
 
 /// The longest token that is looked at, in bytes.
@@ -17,21 +20,21 @@ const TOKEN_BYTES_MAX: usize = 64 * 1024;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum TokenError {
-    #[error("it is no signed token")]
+    #[error("the token is not a well-formed signed JWT")]
     Malformed,
-    #[error("no known key signed it")]
+    #[error("no key in the JWKS matches the token's key ID and algorithm")]
     UnknownKey,
-    #[error("its signature does not fit")]
+    #[error("the token's signature is invalid")]
     Signature,
-    #[error("it has no claim {0:?}")]
+    #[error("the token has no claim {0:?}")]
     NoClaim(String),
-    #[error("it is over")]
+    #[error("the token has expired")]
     Expired,
-    #[error("its time has not come")]
+    #[error("the token is not valid yet")]
     NotYet,
-    #[error("somebody else issued it")]
+    #[error("the token's issuer does not match sasl.oauthbearer.expected.issuer")]
     Issuer,
-    #[error("it is for somebody else")]
+    #[error("the token's audience does not match sasl.oauthbearer.expected.audience")]
     Audience,
 }
 
@@ -48,11 +51,10 @@ struct Key {
 
 #[derive(Clone, Debug)]
 enum Material {
-    Rsa { n: Vec<u8>, e: Vec<u8> },
-    P256(Vec<u8>),
-    P384(Vec<u8>),
+    /// A key and the algorithms that it may be used with.
+    Standard(DecodingKey, &'static [Algorithm]),
+    /// An uncompressed point for ES512, which `jsonwebtoken` does not implement.
     P521(Vec<u8>),
-    Ed25519(Vec<u8>),
 }
 
 impl KeySet {
@@ -62,8 +64,8 @@ impl KeySet {
     /// The document is malformed. One without usable keys is valid: the issuer may have withdrawn them all.
     pub fn parse(text: &str) -> Result<KeySet, String> {
         let document: Value =
-            serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
-        let keys = document.get("keys").and_then(Value::as_array).ok_or("it has no list \"keys\"")?;
+            serde_json::from_str(text).map_err(|error| format!("the JWKS is not valid JSON: {error}"))?;
+        let keys = document.get("keys").and_then(Value::as_array).ok_or("the JWKS has no \"keys\" array")?;
         Ok(KeySet(keys.iter().filter_map(key).collect()))
     }
 
@@ -73,7 +75,7 @@ impl KeySet {
         self.0.is_empty()
     }
 
-    fn verify(&self, header: &Value, signed: &[u8], signature: &[u8]) -> Result<(), TokenError> {
+    fn verify(&self, header: &Value, signed: &[u8], signature: &str) -> Result<(), TokenError> {
         let algorithm = header.get("alg").and_then(Value::as_str).ok_or(TokenError::Malformed)?;
         // It names extensions that must be understood (RFC 7515, 4.1.11), and none is.
         if header.get("crit").is_some() {
@@ -104,44 +106,36 @@ fn key(value: &Value) -> Option<Key> {
     }
     let point = || Some([&[4][..], &bytes("x")?, &bytes("y")?].concat());
     let material = match (text("kty")?, text("crv")) {
-        // Issuers in Java write the modulus with the byte of its sign.
-        ("RSA", _) => Material::Rsa {
-            n: bytes("n")?.into_iter().skip_while(|&byte| byte == 0).collect(),
-            e: bytes("e")?,
-        },
-        ("EC", Some("P-256")) => Material::P256(point()?),
-        ("EC", Some("P-384")) => Material::P384(point()?),
+        ("RSA", _) => {
+            // Issuers written in Java include a leading sign byte in the modulus.
+            let modulus: Vec<u8> = bytes("n")?.into_iter().skip_while(|&byte| byte == 0).collect();
+            let key = DecodingKey::from_rsa_raw_components(&modulus, &bytes("e")?);
+            Material::Standard(key, AlgorithmFamily::Rsa.algorithms())
+        }
+        ("EC", Some("P-256")) => Material::Standard(DecodingKey::from_ec_der(&point()?), &[Algorithm::ES256]),
+        ("EC", Some("P-384")) => Material::Standard(DecodingKey::from_ec_der(&point()?), &[Algorithm::ES384]),
         ("EC", Some("P-521")) => Material::P521(point()?),
-        ("OKP", Some("Ed25519")) => Material::Ed25519(bytes("x")?),
+        ("OKP", Some("Ed25519")) => {
+            Material::Standard(DecodingKey::from_ed_der(&bytes("x")?), &[Algorithm::EdDSA])
+        }
         _ => return None,
     };
     Some(Key { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), material })
 }
 
 impl Material {
-    /// Whether it made the signature; `None` where it does not make such ones.
-    fn verify(&self, algorithm: &str, signed: &[u8], made: &[u8]) -> Option<bool> {
-        let unparsed = |of: &'static dyn signature::VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(of, key).verify(signed, made).is_ok()
-        };
-        match (self, algorithm) {
-            (Material::Rsa { n, e }, _) => {
-                let of = match algorithm {
-                    "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
-                    "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
-                    "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
-                    "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
-                    "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
-                    "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
-                    _ => return None,
-                };
-                Some(RsaPublicKeyComponents { n, e }.verify(of, signed, made).is_ok())
+    /// Whether the base64url `signature` is valid, or `None` if this key cannot be used with `algorithm`.
+    fn verify(&self, algorithm: &str, signed: &[u8], signature: &str) -> Option<bool> {
+        match self {
+            Material::Standard(key, allowed) => {
+                let algorithm =
+                    algorithm.parse::<Algorithm>().ok().filter(|parsed| allowed.contains(parsed))?;
+                Some(jsonwebtoken::crypto::verify(signature, signed, key, algorithm).unwrap_or(false))
             }
-            (Material::P256(key), "ES256") => Some(unparsed(&signature::ECDSA_P256_SHA256_FIXED, key)),
-            (Material::P384(key), "ES384") => Some(unparsed(&signature::ECDSA_P384_SHA384_FIXED, key)),
-            (Material::P521(key), "ES512") => Some(unparsed(&signature::ECDSA_P521_SHA512_FIXED, key)),
-            (Material::Ed25519(key), "EdDSA") => Some(unparsed(&signature::ED25519, key)),
-            _ => None,
+            Material::P521(point) => (algorithm == "ES512").then(|| {
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point);
+                URL_SAFE_NO_PAD.decode(signature).is_ok_and(|bytes| key.verify(signed, &bytes).is_ok())
+            }),
         }
     }
 }
@@ -181,7 +175,9 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
     let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed);
     let json =
         |part: &str| serde_json::from_slice::<Value>(&decoded(part)?).map_err(|_| TokenError::Malformed);
-    keys.verify(&json(header)?, signed.as_bytes(), &decoded(signature)?)?;
+    // Invalid base64 makes the token malformed, whether or not its key is known.
+    decoded(signature)?;
+    keys.verify(&json(header)?, signed.as_bytes(), signature)?;
     let claims = json(claims)?;
     let missing = |name: &str| TokenError::NoClaim(name.to_owned());
     let seconds = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);

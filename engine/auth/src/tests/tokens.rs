@@ -1,7 +1,10 @@
 //! Signed tokens: good ones, and those that somebody made up.
 
 use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use aws_lc_rs::rsa::KeySize;
+use aws_lc_rs::signature::{
+    self, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaKeyPair,
+};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
@@ -117,4 +120,53 @@ fn es512_tokens_are_verified() {
     let keys = format!(r#"{{"keys":[{{"kty":"EC","crv":"P-521","x":"{x}","y":"{y}"}}]}}"#);
     assert_eq!(verify_signature(&issuer, "ES512", &keys), Ok(()));
     assert_eq!(verify_signature(&other, "ES512", &keys), Err(TokenError::Signature));
+}
+
+/// Checks that the key with these JWK fields accepts a signature over the token, and rejects one over other bytes.
+#[track_caller]
+fn check_algorithm(algorithm: &str, jwk_fields: &str, sign: impl Fn(&[u8]) -> Vec<u8>) {
+    let keys = KeySet::parse(&format!(r#"{{"keys":[{{{jwk_fields}}}]}}"#)).unwrap();
+    let rules =
+        Rules { issuer: None, audiences: Vec::new(), skew_seconds: 0, subject_claim: "sub".to_owned() };
+    let header = URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":"{algorithm}"}}"#));
+    let body = format!("{header}.{}", URL_SAFE_NO_PAD.encode(r#"{"sub":"a","iat":1,"exp":1800000060}"#));
+    for (signed, expected) in [(&body, Ok(())), (&header, Err(TokenError::Signature))] {
+        let token = format!("{body}.{}", URL_SAFE_NO_PAD.encode(sign(signed.as_bytes())));
+        assert_eq!(verify(&token, &keys, &rules, NOW_MS).map(drop), expected, "{algorithm}");
+    }
+}
+
+#[test]
+fn rsa_tokens_are_verified_when_the_modulus_has_a_sign_byte() {
+    let key = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
+    let n = URL_SAFE_NO_PAD
+        .encode([&[0][..], key.public_key().modulus().big_endian_without_leading_zero()].concat());
+    for (algorithm, padding) in [
+        ("RS256", &signature::RSA_PKCS1_SHA256),
+        ("RS384", &signature::RSA_PKCS1_SHA384),
+        ("RS512", &signature::RSA_PKCS1_SHA512),
+        ("PS256", &signature::RSA_PSS_SHA256),
+        ("PS384", &signature::RSA_PSS_SHA384),
+        ("PS512", &signature::RSA_PSS_SHA512),
+    ] {
+        check_algorithm(algorithm, &format!(r#""kty":"RSA","n":"{n}","e":"AQAB""#), |message| {
+            let mut bytes = vec![0; key.public_modulus_len()];
+            key.sign(padding, &SystemRandom::new(), message, &mut bytes).unwrap();
+            bytes
+        });
+    }
+}
+
+#[test]
+fn es384_and_eddsa_tokens_are_verified() {
+    let key = EcdsaKeyPair::generate(&signature::ECDSA_P384_SHA384_FIXED_SIGNING).unwrap();
+    let [x, y] = [1..49, 49..97].map(|part| URL_SAFE_NO_PAD.encode(&key.public_key().as_ref()[part]));
+    check_algorithm("ES384", &format!(r#""kty":"EC","crv":"P-384","x":"{x}","y":"{y}""#), |message| {
+        key.sign(&SystemRandom::new(), message).unwrap().as_ref().to_vec()
+    });
+    let key = Ed25519KeyPair::generate().unwrap();
+    let x = URL_SAFE_NO_PAD.encode(key.public_key());
+    check_algorithm("EdDSA", &format!(r#""kty":"OKP","crv":"Ed25519","x":"{x}""#), |message| {
+        key.sign(message).as_ref().to_vec()
+    });
 }
