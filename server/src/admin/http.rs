@@ -1,4 +1,4 @@
-//! As much of HTTP as a small page needs: the first line and the origin of a request, whatever pieces it comes in.
+//! Reads an HTTP request head within a size limit and a deadline, and extracts its method, path and origin.
 
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ const REQUEST_BYTES_MAX: usize = 16 * 1024;
 
 /// What a client asked for.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Asked {
+pub(super) struct HttpRequest {
     /// `GET`, `POST` …
     pub(super) method: String,
     /// The path, without what stands behind a `?`, and without a `/` at its end.
@@ -22,7 +22,7 @@ pub(super) struct Asked {
 ///
 /// # Errors
 /// The connection's; `InvalidData` if the header is none or too long; `TimedOut` if it takes longer than `patience`.
-pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<Asked> {
+pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<HttpRequest> {
     let deadline = Instant::now() + patience;
     let mut request = Vec::with_capacity(1024);
     let mut piece = [0; 1024];
@@ -39,56 +39,65 @@ pub(super) fn read(client: &mut impl Read, patience: Duration) -> io::Result<Ask
             n => request.extend_from_slice(&piece[..n]),
         }
     }
-    let line = request.split(|b| matches!(b, b'\r' | b'\n')).next().unwrap_or_default();
-    let mut words = std::str::from_utf8(line).unwrap_or_default().split(' ');
-    match (words.next(), words.next()) {
-        (Some(method), Some(target)) => {
-            // Whoever believes to speak to a proxy names the whole address.
-            let target = match target.strip_prefix("http://") {
-                Some(address) => &address[address.find('/').unwrap_or(address.len())..],
-                None if target.starts_with('/') => target,
-                None => return Err(io::ErrorKind::InvalidData.into()),
-            };
-            let path = target.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
-            let path = if path.is_empty() { "/" } else { path };
-            let has_foreign_origin = has_foreign_origin(&String::from_utf8_lossy(&request));
-            Ok(Asked { method: method.to_owned(), path: path.to_owned(), has_foreign_origin })
-        }
-        _ => Err(io::ErrorKind::InvalidData.into()),
+    parse(request).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+fn parse(mut head: Vec<u8>) -> Option<HttpRequest> {
+    // Probes such as `echo GET /health | nc` omit the version and the final empty line, which `httparse` requires.
+    let line_end = head.iter().position(|byte| matches!(byte, b'\r' | b'\n')).unwrap_or(head.len());
+    if head[..line_end].split(|&byte| byte == b' ').count() == 2 {
+        head.splice(line_end..line_end, *b" HTTP/1.0");
     }
+    head.extend_from_slice(b"\n\n");
+    // One slot per line, so only the size of the head limits the number of headers.
+    let mut headers = vec![httparse::EMPTY_HEADER; head.split(|&byte| byte == b'\n').count()];
+    let mut request = httparse::Request::new(&mut headers);
+    if request.parse(&head).ok()?.is_partial() {
+        return None;
+    }
+    // A client that is configured to use a proxy sends an absolute URL.
+    let target = match request.path?.strip_prefix("http://") {
+        Some(address) => &address[address.find('/').unwrap_or(address.len())..],
+        None => request.path.filter(|path| path.starts_with('/'))?,
+    };
+    let path = target.split(['?', '#']).next()?.trim_end_matches('/');
+    let path = if path.is_empty() { "/" } else { path };
+    Some(HttpRequest {
+        method: request.method?.to_owned(),
+        path: path.to_owned(),
+        has_foreign_origin: has_foreign_origin(request.headers),
+    })
 }
 
 /// Browsers send `Origin` with every POST. It is not enough that it equals `Host`, because any site can point its own name at
 /// this port (DNS rebinding). The admin pages have no forms or scripts, so browsing them sends no `Origin` under any name.
-fn has_foreign_origin(request: &str) -> bool {
-    let header = |wanted: &str| {
-        let lines = request.lines().skip(1).take_while(|line| !line.is_empty());
-        let mut headers = lines.filter_map(|line| line.split_once(':'));
-        headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.trim())
+fn has_foreign_origin(headers: &[httparse::Header<'_>]) -> bool {
+    let header = |name: &str| {
+        headers.iter().find(|header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)
     };
     let Some(origin) = header("Origin") else { return false };
-    let Ok(origin) = origin.parse::<ureq::http::Uri>() else { return true };
+    let Ok(origin) = ureq::http::Uri::try_from(origin) else { return true };
     let host = origin.host().unwrap_or_default().trim_matches(['[', ']']);
     let can_be_rebound = host != "localhost" && host.parse::<IpAddr>().is_err();
-    can_be_rebound || origin.authority().map(|authority| authority.as_str()) != header("Host")
+    can_be_rebound || origin.authority().map(|authority| authority.as_str().as_bytes()) != header("Host")
 }
 
 /// A connection that is not read from after a deadline: one read of TLS is as many of its socket as the client likes.
-pub(super) struct Hurried<S>(S, Instant);
+pub(super) struct DeadlineStream<S>(S, Instant);
 
-impl<S> Hurried<S> {
-    pub(super) fn new(stream: S, patience: Duration) -> Hurried<S> {
-        Hurried(stream, Instant::now() + patience)
+impl<S> DeadlineStream<S> {
+    pub(super) fn new(stream: S, patience: Duration) -> DeadlineStream<S> {
+        DeadlineStream(stream, Instant::now() + patience)
     }
 }
 
-impl<S: Read> Read for Hurried<S> {
+impl<S: Read> Read for DeadlineStream<S> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if Instant::now() > self.1 { Err(io::ErrorKind::TimedOut.into()) } else { self.0.read(into) }
     }
 }
 
-impl<S: Write> Write for Hurried<S> {
+impl<S: Write> Write for DeadlineStream<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.write(bytes)
     }
@@ -133,6 +142,7 @@ mod tests {
         check(&[b"GET /met", b"rics?x=1 HTTP/1.1\r\n", b"\r\n"], Some(("GET", "/metrics")));
         check(&[b"GET / HTTP/1.0\n\n"], Some(("GET", "/")));
         check(&[b"GET /health"], Some(("GET", "/health")));
+        check(&[b"GET /health\r\n"], Some(("GET", "/health")));
         check(&[b"GET /metrics/ HTTP/1.1\r\n\r\n"], Some(("GET", "/metrics")));
         check(&[b"GET http://broker:9644/metrics?x HTTP/1.1\r\n\r\n"], Some(("GET", "/metrics")));
         check(&[b"GET http://broker:9644 HTTP/1.1\r\n\r\n"], Some(("GET", "/")));
@@ -142,6 +152,7 @@ mod tests {
     fn what_is_no_request_is_refused() {
         check(&[b"\x16\x03\x01\x02\x00"], None);
         check(&[b"GET\r\n\r\n"], None);
+        check(&[b"POST / HTTP/1.1\r\nOrigin : http://site.example\r\n\r\n"], None);
         check(&[&[b'a'; 1024][..]; 20], None);
     }
 }

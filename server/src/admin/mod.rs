@@ -92,7 +92,7 @@ fn serve(mut client: TcpStream, keys: Option<&Live>, board: &Board) -> std::io::
     client.set_write_timeout(Some(PATIENCE))?;
     let Some(keys) = keys else { return answer(&mut client, board) };
     let tls = ServerConnection::new(keys.current()).map_err(std::io::Error::other)?;
-    let mut client = StreamOwned::new(tls, http::Hurried::new(client, PATIENCE));
+    let mut client = StreamOwned::new(tls, http::DeadlineStream::new(client, PATIENCE));
     answer(&mut client, board)?;
     client.conn.send_close_notify();
     client.flush()
@@ -109,7 +109,7 @@ fn answer(client: &mut (impl Read + Write), board: &Board) -> std::io::Result<()
     if asked.method == "HEAD" { Ok(()) } else { client.write_all(body.as_bytes()) }
 }
 
-fn page(asked: &http::Asked, board: &Board) -> std::io::Result<Page> {
+fn page(asked: &http::HttpRequest, board: &Board) -> std::io::Result<Page> {
     let fine = |body: String| Ok(("200 OK", TEXT, body));
     match asked.path.as_str() {
         _ if asked.has_foreign_origin => {
