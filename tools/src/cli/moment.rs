@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use perf::bench::quantity::Span;
 use perf::load::clock::wall_ms;
-use perf::report::calendar::{day, utc};
+use perf::report::calendar::{parse_unix_ms, utc};
 
 /// A moment in ms since the epoch: `2026-11-22T07:12:30`, `2026-11-22`, with `.123`, `Z` or `+01:00` behind, UTC unless it
 /// says otherwise, as in Kafka's tools; or a number since the epoch, in the unit that its size tells: `date +%s` counts
@@ -33,7 +33,7 @@ impl FromStr for Moment {
         {
             return since_epoch(&format!("{seconds}{}", &format!("{fraction:0<3}")[..3])).map(Moment);
         }
-        date_time(text).map(Moment).ok_or_else(|| {
+        parse_unix_ms(text).map(Moment).ok_or_else(|| {
             format!(
                 "{text:?} is not a valid time: use 2026-11-22T07:12:30, optionally followed by Z or \
              +01:00, or a Unix timestamp in seconds or milliseconds"
@@ -75,52 +75,6 @@ fn since_epoch(digits: &str) -> Result<i64, String> {
              (10 digits) or milliseconds (13 digits)"
         )),
     }
-}
-
-fn date_time(text: &str) -> Option<i64> {
-    let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, ""));
-    let mut parts = date.splitn(3, '-');
-    let (year, month, of_month) =
-        (number(parts.next()?, 4)?, number(parts.next()?, 2)?, number(parts.next()?, 2)?);
-    let (clock, zone_ms) = zone(time)?;
-    Some(day(year, month, of_month)? + time_of_day(clock)? - zone_ms)
-}
-
-/// What is before the zone, and the zone in ms east of UTC.
-fn zone(time: &str) -> Option<(&str, i64)> {
-    if let Some(clock) = time.strip_suffix('Z') {
-        return Some((clock, 0));
-    }
-    let Some(at) = time.find(['+', '-']) else { return Some((time, 0)) };
-    let (clock, zone) = time.split_at(at);
-    let digits: String = zone[1..].chars().filter(|c| *c != ':').collect();
-    let (hours, minutes) = match digits.len() {
-        2 => (number(&digits, 2)?, 0),
-        4 => (number(digits.get(..2)?, 2)?, number(digits.get(2..)?, 2)?),
-        _ => return None,
-    };
-    let east = (hours * 60 + minutes) * 60_000;
-    (hours <= 18 && minutes < 60).then_some((clock, if zone.starts_with('-') { -east } else { east }))
-}
-
-fn time_of_day(clock: &str) -> Option<i64> {
-    if clock.is_empty() {
-        return Some(0);
-    }
-    let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
-    let mut parts = clock.splitn(3, ':');
-    let (hour, minute) = (number(parts.next()?, 2)?, number(parts.next()?, 2)?);
-    let second = parts.next().map_or(Some(0), |s| number(s, 2))?;
-    if fraction.is_empty() || fraction.len() > 9 || !fraction.bytes().all(|b| b.is_ascii_digit()) {
-        return None;
-    }
-    let ms: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-    (hour < 24 && minute < 60 && second < 60).then_some(((hour * 60 + minute) * 60 + second) * 1000 + ms)
-}
-
-fn number(digits: &str, length: usize) -> Option<i64> {
-    let is_one = digits.len() == length && digits.bytes().all(|b| b.is_ascii_digit());
-    if is_one { digits.parse().ok() } else { None }
 }
 
 impl Stretch {
