@@ -17,7 +17,7 @@ pub fn broker_address(text: &str) -> Result<String, String> {
     let scheme = text.trim().split_once("://").map(|(scheme, _)| scheme.to_ascii_uppercase());
     if let Some(protocol @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")) = scheme.as_deref() {
         return Err(format!(
-            "write HOST:PORT, which is plaintext unless -X security.protocol={protocol} is given"
+            "use HOST:PORT without a scheme, and select the protocol with -X security.protocol={protocol}"
         ));
     }
     address(text, "plaintext", PORT)
@@ -42,18 +42,18 @@ fn address(text: &str, spoken: &str, port: u16) -> Result<String, String> {
     let place = match text.split_once("://") {
         Some((scheme, place)) if scheme.eq_ignore_ascii_case(spoken) => place.trim_end_matches('/'),
         Some((scheme, _)) => {
-            return Err(format!("{scheme} is not spoken here: write HOST:PORT, which is {spoken}"));
+            return Err(format!("unsupported scheme {scheme}: use HOST:PORT, which connects with {spoken}"));
         }
         None => text,
     };
     if place.is_empty() {
-        return Err("no address: put a list in quotes, or leave out the space behind its commas".to_owned());
+        return Err("empty address: quote the broker list, or remove the spaces after its commas".to_owned());
     }
     if place.contains(char::is_whitespace) {
-        return Err(format!("{place:?} has a space inside: separate brokers by commas"));
+        return Err(format!("{place:?} contains a space: separate brokers by commas"));
     }
     let parsed = |digits: &str| {
-        digits.parse::<u16>().map_err(|_| format!("{digits:?} is no port: write {}", example(place, port)))
+        digits.parse::<u16>().map_err(|_| format!("{digits:?} is not a valid port: write {}", example(place, port)))
     };
     if let Some((host, rest)) = place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         let port = match rest.strip_prefix(':') {
@@ -65,7 +65,7 @@ fn address(text: &str, spoken: &str, port: u16) -> Result<String, String> {
     }
     match place.split_once(':') {
         None if place.bytes().all(|b| b.is_ascii_digit()) => {
-            Err(format!("{place} is no host: write localhost:{place}"))
+            Err(format!("{place} is not a host name: write localhost:{place}"))
         }
         None => Ok(format!("{place}:{port}")),
         // `::1:9092` is an address too, of somebody else.
@@ -74,7 +74,7 @@ fn address(text: &str, spoken: &str, port: u16) -> Result<String, String> {
             let may_be_port = last.len() >= 4 && last.bytes().all(|b| b.is_ascii_digit());
             if place.parse::<Ipv6Addr>().is_err() || may_be_port {
                 return Err(format!(
-                    "{place:?} is not clear: write an IPv6 address in brackets, as in [::1]:{port}"
+                    "{place:?} is ambiguous: write an IPv6 address in brackets, as in [::1]:{port}"
                 ));
             }
             Ok(format!("[{place}]:{port}"))

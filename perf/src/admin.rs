@@ -18,7 +18,7 @@ const ANSWER_BYTES_MAX: u64 = 256 << 20;
 
 /// No connection to an admin endpoint.
 #[derive(Debug, thiserror::Error)]
-#[error("the admin endpoint at {at} does not answer ({source}); is it the broker's admin.listen?")]
+#[error("cannot reach the admin endpoint at {at} ({source}); check that this is the broker's admin.listen address")]
 pub struct Unreachable {
     at: String,
     source: std::io::Error,
@@ -72,10 +72,10 @@ pub fn ask(at: &str, security: &SecurityArgs, method: &str, path: &str) -> anyho
         }
     };
     let answer = answer.map_err(unreachable)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
+    let (head, body) = answer.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
     anyhow::ensure!(
         head.starts_with("HTTP/1.1 200"),
-        "the admin endpoint at {at} answers {}",
+        "the admin endpoint at {at} returned {}",
         head.lines().next().unwrap_or_default()
     );
     Ok(body.to_owned())

@@ -60,7 +60,7 @@ impl Usage {
     #[must_use]
     pub fn no_partition(topic: &str, partitions: usize, asked: i32) -> Usage {
         let last = partitions.saturating_sub(1);
-        Usage(format!("{topic} has partitions 0 to {last}, no {asked}"))
+        Usage(format!("{topic} has partitions 0 to {last}; partition {asked} does not exist"))
     }
 }
 

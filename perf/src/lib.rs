@@ -1,26 +1,30 @@
-//! The performance lab: what puts brokers under load, and what says how they did.
+//! Benchmarking for Kafka-compatible brokers: load generation, reports and comparisons.
+//! `docs/benchmark.md` describes the method.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`bench`] | the main job: a broker of its own, a load, a check, a report |
-//! | [`compare`] | two sets of runs held against each other: pairs, intervals, verdict words |
-//! | [`versus`] | another broker under the same load, in turns with ours |
-//! | [`floors`] | what disk, loopback and processor can do without a broker |
-//! | [`load`] | the load generator: a Kafka client that knows nothing of our broker |
-//! | [`report`] | what a run leaves behind: table, report.json, .hlog files, one offline page |
-//! | [`address`] | where a broker is, as people type it |
-//! | [`security`] | TLS and SASL, as people say them |
-//! | [`admin`] | asking a running broker's admin endpoint |
-//! | [`exit`] | exit codes, and which error has which |
-//! | [`paint`] | verdicts in colour, where the terminal has it |
-//! | [`places`] | where reports, data and noise floors go when nobody says |
-//! | `process` | processes that the lab starts: signals, ends, last words |
-//! | `scratch` | temporary data directories and their cleanup |
-//! | [`stop`] | the wish to stop: Ctrl-C and SIGTERM |
-//! | [`text`] | text files and input, however they were saved |
+//! | [`mod@bench`] | `ringlog bench`: starts a broker, runs a load, verifies the data and writes a report |
+//! | [`compare`] | Statistical comparison of two sets of runs |
+//! | [`versus`] | Interleaved comparison of Ringlog with another broker |
+//! | [`floors`] | Disk, loopback and CPU limits, measured without a broker |
+//! | [`load`] | The load generator and its Kafka client |
+//! | [`report`] | Terminal summary, `report.json`, histogram logs and HTML pages |
+//! | [`address`] | Parsing of broker and admin addresses |
+//! | [`security`] | Client TLS and SASL settings |
+//! | [`admin`] | HTTP client for a broker's admin endpoint |
+//! | [`exit`] | Exit codes and the errors that map to them |
+//! | `color` | Coloured terminal output |
+//! | `default_dirs` | Default directories for reports, data and noise floors |
+//! | `process` | Signalling and waiting for child processes |
+//! | `scratch` | Temporary data directories and their cleanup |
+//! | [`stop`] | Ctrl-C and SIGTERM handling |
+//! | [`text`] | Decoding of UTF-8 and UTF-16 input |
 //!
-//! The lab is a client: it starts brokers as processes and knows them by Kafka's frames and the admin endpoint. Of the house it
-//! imports `auth`, `wire`, `engine::record` and `engine::base`. The commands of every day in `tools` share its client.
+//! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
+//! admin endpoint. From the workspace it imports only `auth`, `wire`, `engine::record` and `engine::base`. The
+//! commands in `tools` reuse its Kafka client.
+//!
+//! The `sample-reports` feature adds synthetic reports for tests and the `sample_report` example.
 
 pub mod address;
 pub mod admin;

@@ -30,5 +30,5 @@ pub(crate) fn end_within(child: &mut Child, time: Duration) -> io::Result<Option
 
 /// The last line that says something.
 pub(crate) fn last_words(said: &str) -> &str {
-    said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("nothing")
+    said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("(no output)")
 }

@@ -20,7 +20,7 @@ const SAME_WISH: Duration = Duration::from_secs(1);
 pub fn on_signal() -> anyhow::Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&stop);
-    let mut signals = Signals::new([SIGINT, SIGTERM]).context("signals cannot be handled")?;
+    let mut signals = Signals::new([SIGINT, SIGTERM]).context("cannot install signal handlers")?;
     let listen = move || {
         let mut first = None;
         for _ in signals.forever() {

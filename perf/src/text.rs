@@ -31,10 +31,10 @@ const MARKS: [(&[u8], Marked); 5] = [
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotText {
     /// A form that nobody writes on purpose.
-    #[error("it is marked as UTF-32, which is not read: save it as UTF-8")]
+    #[error("UTF-32 input is not supported: save it as UTF-8")]
     Utf32,
     /// Marked, or said, to be in an encoding, and not in it.
-    #[error("it is not the {0} text that it begins as")]
+    #[error("the input is not valid {0} text")]
     Broken(&'static str),
 }
 
@@ -152,7 +152,7 @@ fn of(bytes: &[u8]) -> anyhow::Result<String> {
     Decoding::default().feed(bytes, true, &mut text)?;
     let first = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
     if let Some(encoding) = unmarked_utf16(first) {
-        bail!("it looks like {encoding} without a byte-order mark: save it as UTF-8");
+        bail!("the input looks like {encoding} without a byte-order mark: save it as UTF-8");
     }
     let text = String::from_utf8(text).map_err(|e| {
         let before = &e.as_bytes()[..e.utf8_error().valid_up_to()];

@@ -59,19 +59,19 @@ impl Around {
         let Some(from) = &args.floors else { return Ok(Around::Nothing) };
         if let Some(file) = from {
             let text = std::fs::read_to_string(file)
-                .with_context(|| format!("cannot read floors {}", file.display()))?;
+                .with_context(|| format!("cannot read floors file {}", file.display()))?;
             let floors: Floors =
-                serde_json::from_str(&text).with_context(|| format!("floors {}", file.display()))?;
+                serde_json::from_str(&text).with_context(|| format!("invalid floors file {}", file.display()))?;
             return Ok(Around::File(Floors { source: FloorsSource::File, ..floors }));
         }
         let cores = cores(args, plan);
         let (specs, budget) = (floors::for_load(plan), Budget::around_a_run());
-        std::fs::create_dir_all(&args.data).with_context(|| format!("create {}", args.data.display()))?;
+        std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
         disk::check(&args.data, floors::disk_bytes(&specs, budget, PASSES))?;
         let session = Session::prepare(&args.data, specs, cores, budget)
-            .with_context(|| format!("prepare direct I/O below {}", args.data.display()))?;
+            .with_context(|| format!("cannot prepare direct I/O in {}", args.data.display()))?;
         let mut session = Box::new(session);
-        session.pass(&mut |label| eprintln!("floor   {label}")).context("measure the floors")?;
+        session.pass(&mut |label| eprintln!("floor   {label}")).context("cannot measure the floors")?;
         let ceiling_mb_per_s = if args.null { None } else { Some(ceiling(plan, cores)?) };
         Ok(Around::Measured { session, ceiling_mb_per_s })
     }
@@ -84,13 +84,13 @@ impl Around {
             Around::Measured { mut session, ceiling_mb_per_s } => {
                 std::thread::sleep(SETTLE);
                 let mut tell = |label: &str| eprintln!("floor   {label}");
-                session.pass(&mut tell).context("measure the floors again")?;
+                session.pass(&mut tell).context("cannot measure the floors after the run")?;
                 // A share of the maximum has a rate only now that the load has run.
                 if let (Some(_), Some(rate)) =
                     (report.load.max_records_per_s, report.load.arrivals.records_per_s())
                 {
                     let late = floors::at_rate(rate, report.load.record_bytes as usize);
-                    session.add(late, PASSES, &mut tell).context("measure the floor of the load's rate")?;
+                    session.add(late, PASSES, &mut tell).context("cannot measure the latency floor at the run's rate")?;
                 }
                 if let Some(ceiling) = ceiling_mb_per_s.filter(|ceiling| *ceiling > 0.0) {
                     let moved = report.throughput_read.filter(|_| report.throughput.records == 0);
@@ -124,7 +124,7 @@ pub(crate) fn generator_ceiling(args: &BenchArgs) -> anyhow::Result<f64> {
 /// What the generator reaches with this load on a broker that keeps nothing, 10^6 bytes per second.
 /// An open loop is closed for it: the question is what could be sent, not what is.
 fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
-    let null = NullBroker::launch(null_options(plan, cores)).context("start the null broker")?;
+    let null = NullBroker::launch(null_options(plan, cores)).context("cannot start the null broker")?;
     let plan = Plan {
         brokers: vec![null.address()],
         access: Access::default(),
@@ -145,12 +145,12 @@ fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
         read_back: false,
         ..plan.clone()
     };
-    eprintln!("ceiling the same load on a broker that keeps nothing");
+    eprintln!("ceiling measuring the load generator's maximum against a null broker");
     let generator = std::thread::Builder::new()
         .name("load".to_string())
         .spawn(move || (load::run(&plan, &AtomicBool::new(false), &mut |_| {}), plan.mode))?;
     let (outcome, mode) = generator.join().map_err(|_| anyhow::anyhow!("the generator panicked"))?;
-    let measured = outcome.context("measure the generator's ceiling")?.measured;
+    let measured = outcome.context("cannot measure the generator's ceiling")?.measured;
     let Counts { bytes_in, bytes_out, .. } = measured.counts;
     let bytes = if mode.produces() { bytes_in } else { bytes_out };
     Ok(bytes as f64 / measured.wall.as_secs_f64().max(1e-9) / 1e6)

@@ -85,8 +85,8 @@ pub(crate) fn lab(named: Option<&PathBuf>) -> anyhow::Result<PathBuf> {
     for (path, text) in FILES {
         let file = dir.join(path);
         let parent = file.parent().unwrap_or(&dir);
-        std::fs::create_dir_all(parent).with_context(|| format!("create {}", parent.display()))?;
-        std::fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
+        std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(dir)
 }

@@ -74,7 +74,7 @@ impl Broker {
     /// Starts `ringlog serve` on a free port and waits for its `ready` line. All that it prints goes
     /// to `log`.
     pub fn start(data: &Path, cores: &str, sets: &[String], log: &Path) -> anyhow::Result<Broker> {
-        let exe = std::env::current_exe().context("find this binary")?;
+        let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
         Broker::start_other(&exe, data, cores, sets, log)
     }
 
@@ -99,7 +99,7 @@ impl Broker {
         log: &Path,
     ) -> anyhow::Result<Starting> {
         let begun = Instant::now();
-        let log_file = File::create(log).with_context(|| format!("create {}", log.display()))?;
+        let log_file = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         let mut command = Command::new(exe);
         command.args(["serve", "--stop-at-eof", "--cores", cores]);
         match certificate {
@@ -121,8 +121,8 @@ impl Broker {
             // A Ctrl-C at the terminal is for the bench, which then stops the broker in order.
             .process_group(0)
             .spawn()
-            .with_context(|| format!("start the broker {}", exe.display()))?;
-        let stdout = child.stdout.take().context("the broker's output")?;
+            .with_context(|| format!("cannot start the broker {}", exe.display()))?;
+        let stdout = child.stdout.take().context("cannot capture the broker's output")?;
         let (tell, found) = mpsc::channel();
         std::thread::spawn(move || forward(BufReader::new(stdout), log_file, &tell));
         let broker = Broker {
@@ -183,7 +183,7 @@ impl Broker {
     pub(super) fn end(mut self) -> anyhow::Result<()> {
         match end_within(&mut self.child, STOP_TIMEOUT)? {
             Some(status) if status.success() || self.killed => Ok(()),
-            Some(status) => bail!("the broker ended with {status}"),
+            Some(status) => bail!("the broker exited with {status}"),
             None => bail!("the broker did not stop within {STOP_TIMEOUT:?} and was killed"),
         }
     }
@@ -255,9 +255,9 @@ impl Drop for Broker {
 /// A file that is no ringlog.
 pub fn version_of(exe: &Path) -> anyhow::Result<String> {
     let output = Command::new(exe).arg("--version").stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("start {}", exe.display()))?;
+    let output = output.with_context(|| format!("cannot start {}", exe.display()))?;
     let said = String::from_utf8_lossy(&output.stdout).trim().to_string();
-    ensure!(said.starts_with("ringlog "), "{} is not a ringlog", exe.display());
+    ensure!(said.starts_with("ringlog "), "{} is not a ringlog binary", exe.display());
     Ok(said)
 }
 

@@ -31,30 +31,32 @@ pub(super) fn check(settled: &Settled, args: &BenchArgs) -> Result<(), Usage> {
     let refuse = |why: &str| Err(Usage::new(why));
     match () {
         () if ![1, 3, 5].contains(&nodes) => refuse(
-            "--nodes must be 1, 3 or 5: brokers decide by majority, and of 2 or 4 no more may fail than of 1 or 3",
+            "--nodes must be 1, 3 or 5: the metadata quorum needs a majority, so an even number adds no \
+             fault tolerance",
         ),
         () if nodes > 1 && !args.brokers.is_empty() => {
-            refuse("--nodes starts brokers of its own, and --brokers names some that run already; keep one")
+            refuse("--nodes starts local brokers and --brokers selects running ones; use only one of them")
         }
         () if plan.transaction.is_some() && args.null => {
-            refuse("a broker that keeps nothing has no transactions; drop --transactional")
+            refuse("the null broker does not support transactions; drop --transactional")
         }
         () if plan.access.tls.is_some() && args.null => {
-            refuse("a broker that keeps nothing speaks no TLS; drop --tls")
+            refuse("the null broker does not support TLS; drop --tls")
         }
-        () if nodes > 1 && args.null => refuse("a broker that keeps nothing has no replicas; drop --nodes"),
+        () if nodes > 1 && args.null => refuse("the null broker does not support replication; drop --nodes"),
         () if nodes > 1 && args.set.iter().any(ours) => {
-            refuse("--nodes sets node.id, interbroker.listen and controller.quorum.voters itself; drop them")
+            refuse("--nodes sets node.id, interbroker.listen and controller.quorum.voters itself; remove them \
+                 from --set")
         }
         () if nodes > 1 && usize::try_from(replicas).is_ok_and(|replicas| replicas > nodes) => refuse(
             "a topic has at most one replica on each broker; lower --replication-factor or raise --nodes",
         ),
         () if !kill_one => Ok(()),
         () if nodes == 1 || replicas == 1 => {
-            refuse("--kill-one needs a broker that takes over; use --nodes 3 and two replicas or more")
+            refuse("--kill-one needs a replica to fail over to; use --nodes 3 and a replication factor of at least 2")
         }
         () if !plan.mode.produces() => {
-            refuse("--kill-one shows what producers see; use --mode both or produce")
+            refuse("--kill-one measures the effect on producers; use --mode both or produce")
         }
         () => Ok(()),
     }
@@ -72,7 +74,7 @@ pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
     let held: Result<Vec<TcpListener>, _> = (0..nodes).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     let places: Result<Vec<String>, _> =
         held.and_then(|held| held.iter().map(|port| port.local_addr().map(|at| at.to_string())).collect());
-    let places = places.context("find free ports for brokers to talk to each other")?;
+    let places = places.context("cannot find free ports for the inter-broker listeners")?;
     let voters: Vec<String> = (1..).zip(&places).map(|(id, at)| format!("{id}@{at}")).collect();
     let voters = voters.join(",");
     // Brokers with logins or ACLs need it on loopback too.
@@ -131,7 +133,7 @@ impl Killer<'_> {
 
     fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<Killed> {
         let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
-        let view = view_topic(&mut client, &self.plan.topic)?.context("a partition has no leader already")?;
+        let view = view_topic(&mut client, &self.plan.topic)?.context("a partition is already without a leader")?;
         let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
         target.kill(node)?;
         Ok(Killed { node, led, after_s: elapsed.as_secs_f64() })

@@ -30,8 +30,9 @@ const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 pub enum Refusal {
     /// Not enough room.
     #[error(
-        "the run may write {:.1} GiB, but {} has {:.1} GiB free and {} must stay so; \
-         shorten it with --duration, lower --rate, cap it with --bytes, bound it with --topic-config retention.bytes=N, or choose another disk with --data",
+        "the run may write {:.1} GiB, but {} has {:.1} GiB free and {} must remain free; shorten it with \
+         --duration, lower --rate, cap it with --bytes, bound it with --topic-config retention.bytes=N, \
+         or choose another disk with --data",
         gib(*needed), dir.display(), gib(*free), Bytes(MARGIN_BYTES)
     )]
     TooLittleRoom {
@@ -44,7 +45,7 @@ pub enum Refusal {
     },
     /// The directory lies in memory.
     #[error(
-        "{} is in memory (tmpfs), where no flush means anything; choose a directory on a disk with --data",
+        "{} is in memory (tmpfs), where flushes have no effect; choose a directory on a disk with --data",
         dir.display()
     )]
     InMemory {

@@ -16,28 +16,28 @@ use crate::report::{machine, terminal, units};
 /// `ringlog bench floors`
 #[derive(clap::Args, Clone, Debug)]
 pub struct FloorsArgs {
-    /// Where the files go while it lasts; on the disk that the broker would use [default: as of `ringlog bench`]
+    /// Directory for temporary files, on the disk that the broker would use [default: same as `ringlog bench`]
     #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true)]
     pub data: PathBuf,
     /// Print the floors as JSON instead of the table
     #[arg(long)]
     pub json: bool,
-    /// Write floors.json there as well
+    /// Also write floors.json to this directory
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// CPU of whatever stands for the broker [default: the first that we may use]
+    /// CPU for the server side of each test [default: the first available CPU]
     #[arg(long, value_name = "CPU")]
     pub server_core: Option<usize>,
-    /// CPU of whatever stands for the generator [default: the second that we may use]
+    /// CPU for the client side of each test [default: the second available CPU]
     #[arg(long, value_name = "CPU")]
     pub client_core: Option<usize>,
-    /// Records per second of the durable echo in an open loop
+    /// Records per second for the open-loop durable echo test (receive, write, flush, reply)
     #[arg(long, value_name = "N", default_value_t = 20_000.0)]
     pub rate: f64,
-    /// Bytes of its records
+    /// Record size for that test
     #[arg(long, value_name = "SIZE", default_value = "1KiB")]
     pub record_size: Bytes,
-    /// As short as possible: for a look, not for a claim
+    /// Run each test only briefly, for a rough estimate
     #[arg(long)]
     pub quick: bool,
 }
@@ -59,13 +59,13 @@ pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
     let specs = floors::all(args.rate, usize::try_from(args.record_size.0)?);
     let begun = measure_into(&args.data, specs, cores, budget)?;
     let mut session = begun;
-    session.pass(&mut tell).context("measure the floors")?;
+    session.pass(&mut tell).context("cannot measure the floors")?;
     let measured = session.finish(FloorsSource::Alone);
     if let Some(out) = &args.out {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let path = out.join("floors.json");
         std::fs::write(&path, format!("{}\n", serde_json::to_string_pretty(&measured)?))
-            .with_context(|| format!("write {}", path.display()))?;
+            .with_context(|| format!("cannot write {}", path.display()))?;
     }
     if args.json {
         println!("{}", serde_json::to_string_pretty(&measured)?);
@@ -82,10 +82,10 @@ fn measure_into(
     cores: Cores,
     budget: Budget,
 ) -> anyhow::Result<Session> {
-    std::fs::create_dir_all(data).with_context(|| format!("create {}", data.display()))?;
+    std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
     disk::check(data, floors::disk_bytes(&specs, budget, 1))?;
     Session::prepare(data, specs, cores, budget)
-        .with_context(|| format!("prepare direct I/O below {}", data.display()))
+        .with_context(|| format!("cannot prepare direct I/O in {}", data.display()))
 }
 
 /// What is measured now, on standard error.
@@ -98,7 +98,7 @@ fn print(args: &FloorsArgs, measured: &Floors, cores: Cores) {
     terminal::print(&format!("{}\n", machine_line(&machine)));
     let core = |core: Option<usize>| core.map_or_else(|| "any core".to_string(), |c| format!("core {c}"));
     println!(
-        "sides   server on {} · client on {} · measured in {:.0} s",
+        "cores   server on {} · client on {} · measured in {:.0} s",
         core(cores.server),
         core(cores.client),
         measured.seconds

@@ -9,162 +9,168 @@ use super::quantity::{AcksWord, Bytes, CodecWord, Pair, RatePlan, Share, SizeRan
 use super::slo::{self, Slo};
 use crate::load::plan::{Arrivals, KeySpread, Mode, Promise, StartAt, TransactionSize};
 
-/// What is sent. Unset knobs have the defaults that `super::settle` names.
+/// Options that define the load. `super::settle` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[command(next_help_heading = "Load")]
 pub struct Knobs {
-    /// In a workload file: its name in reports.
+    /// Workload files only: the name shown in reports.
     #[arg(skip)]
     pub name: Option<String>,
-    /// In a workload file: what it is for.
+    /// Workload files only: a one-line description.
     #[arg(skip)]
     pub about: Option<String>,
-    /// What is measured [default: both]
+    /// Operations to measure [default: both]
     #[arg(long, value_enum)]
     pub mode: Option<Mode>,
-    /// Length of the measured window [default: 30s]
+    /// How long to measure, excluding the warm-up [default: 30s]
     #[arg(long, value_name = "TIME")]
     pub duration: Option<Span>,
-    /// Load before the window: checked, not measured [default: 5s]
+    /// Warm-up time; its records are verified but not measured [default: 5s]
     #[arg(long, value_name = "TIME", visible_alias = "warm-up")]
     pub warmup: Option<Span>,
-    /// Warm up until two successive windows agree within this share of the larger: 0.05 is 5 % [default: only --warmup]
+    /// Warm up until two consecutive windows differ by at most this fraction, such as 0.05 for 5 % [default: use only
+    /// --warmup]
     #[arg(long, value_name = "SHARE")]
     pub warmup_tolerance: Option<f64>,
-    /// Length of these windows [default: 5s]
+    /// Length of the windows that --warmup-tolerance compares [default: 5s]
     #[arg(long, value_name = "TIME")]
     pub warmup_window: Option<Span>,
-    /// Such a warm-up ends after this long, agreed or not [default: 2m]
+    /// Longest warm-up with --warmup-tolerance, even if results are not yet stable [default: 2m]
     #[arg(long, value_name = "TIME")]
     pub warmup_max: Option<Span>,
-    /// The report.json of this load on this very broker, settled: its window counts as the one before the first
+    /// The report.json of a warmed-up run of this load on the same broker; the warm-up can end as soon as its first
+    /// window matches that run
     #[arg(long, value_name = "FILE", requires = "warmup_tolerance")]
     pub warmup_like: Option<String>,
-    /// Open loop: records per second over all producers; 0 is a closed loop [default: 20000, unless --depth is given]
+    /// Records per second across all producers (open loop); 0 sends as fast as the broker responds (closed loop)
+    /// [default: 20000, unless --depth is given]
     #[arg(long, value_name = "N", alias = "throughput", allow_negative_numbers = true, value_parser = rate)]
     pub rate: Option<f64>,
-    /// Open loop, by volume: 10^6 bytes of keys and values per second
+    /// Send rate in MB (10^6 bytes) of keys and values per second
     #[arg(long, value_name = "MB", conflicts_with = "rate")]
     pub mb_rate: Option<f64>,
-    /// Open loop at a share of what a closed loop of the same shape reaches first, such as 50%
+    /// Measure the maximum rate first, then send at this fraction of it, such as 50%
     #[arg(long, value_name = "SHARE", conflicts_with_all = ["rate", "mb_rate"])]
     pub rate_of_max: Option<Share>,
-    /// Rates one after the other, again and again from the start of the window: "5000 for 10s, 40000 for 1s"
+    /// A sequence of rates that repeats throughout the measurement, such as "5000 for 10s, 40000 for 1s"
     #[arg(long, value_name = "STAGES", conflicts_with_all = ["rate", "mb_rate", "rate_of_max"])]
     pub rate_plan: Option<RatePlan>,
-    /// Records of one producer that are due at the same moment [default: 1]
+    /// Number of records that a producer schedules at the same instant [default: 1]
     #[arg(long, value_name = "N")]
     pub batch_records: Option<u32>,
-    /// How planned sends spread around the rate [default: poisson]
+    /// Distribution of the time between sends [default: poisson]
     #[arg(long, value_enum)]
     pub arrivals: Option<Arrivals>,
-    /// Requests in flight per connection; without a rate, this makes a closed loop [default: 5]
+    /// Requests in flight per connection; selects a closed loop if no rate is given [default: 5]
     #[arg(long, value_name = "N")]
     pub depth: Option<usize>,
-    /// Bytes of a record's value, one size or a range such as 100..2000; at least 24 [default: 1KiB]
+    /// Size of each record value, or a range such as 100..2000; at least 24 bytes [default: 1KiB]
     #[arg(long, value_name = "SIZE")]
     pub record_size: Option<SizeRange>,
-    /// A batch is sent when it is this large … [default: 16KiB]
+    /// Send a batch when it reaches this size, like batch.size [default: 16KiB]
     #[arg(long, value_name = "SIZE")]
     pub batch_size: Option<Bytes>,
-    /// … or when its first record was planned this long ago [default: 0s]
+    /// Send a batch this long after its first record was scheduled, like linger.ms [default: 0s]
     #[arg(long, value_name = "TIME")]
     pub linger: Option<Span>,
-    /// Partitions of the topic [default: 6]
+    /// Number of partitions [default: 6]
     #[arg(long, value_name = "N")]
     pub partitions: Option<usize>,
-    /// Producers, each with its own connection [default: 4]
+    /// Number of producers, each with its own connection [default: 4]
     #[arg(long, value_name = "N", visible_alias = "connections")]
     pub producers: Option<usize>,
-    /// Consumers of a group, each with its own connection [default: 2]
+    /// Number of consumers per group, each with its own connection [default: 2]
     #[arg(long, value_name = "N")]
     pub consumers: Option<usize>,
-    /// Groups of consumers; each group reads everything [default: 1]
+    /// Number of consumer groups; each group reads every record [default: 1]
     #[arg(long, value_name = "N")]
     pub groups: Option<usize>,
-    /// With a preload: whether consumers begin behind it or drain it [default: end]
+    /// Where consumers start when --preload is used [default: end]
     #[arg(long, value_enum)]
     pub start_at: Option<StartAt>,
-    /// Readers of one more group, which reads the preload from its start beside the load, again and again [default: 0]
+    /// Number of consumers in an extra group that repeatedly reads the preloaded records during the run [default: 0]
     #[arg(long, value_name = "N")]
     pub catch_up: Option<usize>,
-    /// When these begin, from the start of the window [default: 0s]
+    /// Start the --catch-up consumers this long after the measurement begins [default: 0s]
     #[arg(long, value_name = "TIME")]
     pub catch_up_after: Option<Span>,
-    /// Distinct keys; 0 sends none. A record's key chooses its partition [default: 0]
+    /// Number of distinct keys, which determine the partition; 0 sends no keys [default: 0]
     #[arg(long, value_name = "N")]
     pub keys: Option<u64>,
-    /// How often each key comes [default: uniform]
+    /// Key distribution [default: uniform]
     #[arg(long, value_enum)]
     pub key_spread: Option<KeySpread>,
-    /// Random share of each value, the rest is one letter [default: 100%, or 50% with a codec]
+    /// Fraction of each value that is random; the rest is a repeated letter [default: 100%, or 50% with compression]
     #[arg(long, value_name = "SHARE", conflicts_with = "payload_file")]
     pub random_share: Option<Share>,
-    /// A file whose bytes fill values, again and again
+    /// Fill record values with the contents of this file, repeated as needed
     #[arg(long, value_name = "FILE")]
     pub payload_file: Option<String>,
-    /// What producers wait for: all, 1 or 0 [default: all]
+    /// Producer acks setting: all, 1 or 0 [default: all]
     #[arg(long, value_name = "all|1|0", allow_negative_numbers = true)]
     pub acks: Option<AcksWord>,
-    /// How batches are compressed: none, gzip, snappy, lz4 or zstd [default: none]
+    /// Compression codec: none, gzip, snappy, lz4 or zstd [default: none]
     #[arg(long, value_name = "CODEC")]
     pub compression: Option<CodecWord>,
-    /// Producers ask for an id and number their batches [default: only with --nodes or --transactional, as far as --acks and --depth allow it]
+    /// Use idempotent producers [default: true with --nodes or --transactional, if --acks and --depth allow it]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub idempotence: Option<bool>,
-    /// Producers commit a transaction after so many records (1000) or so long (10ms; without a value 100ms), and consumers
-    /// read what is committed
+    /// Produce in transactions and consume with read_committed. Commit after a record count (1000) or a time (10ms);
+    /// 100ms if no value is given
     #[arg(long, value_name = "N|TIME", num_args = 0..=1, default_missing_value = "100ms")]
     pub transactional: Option<TransactionSize>,
-    /// What an acknowledgement shall promise, on any broker: flush.messages=1, or never by count [default: the broker's]
+    /// Durability mode of the topic, set through flush.messages on any broker [default: the broker's setting]
     #[arg(long, value_enum, conflicts_with = "relaxed")]
     pub promise: Option<Promise>,
-    /// Make the topic relaxed: flush.messages=N (none: never by count). Acknowledged is then written, not flushed
+    /// Acknowledge records before they are flushed, by setting flush.messages=N; without N, never flush by count
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "9223372036854775807")]
     pub relaxed: Option<i64>,
-    /// Replicas of the topic; -1 leaves it to the broker [default: -1, or 3 with --nodes]
+    /// Replication factor of the topic; -1 uses the broker's default [default: -1, or 3 with --nodes]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub replication_factor: Option<i16>,
-    /// Brokers of our own to start, on this machine: 1, 3 or 5. The topic then has three replicas, and the report says what
-    /// replication takes [default: 1]
+    /// Number of local brokers to start: 1, 3 or 5. With 3 or 5, the topic has three replicas and the report shows the
+    /// cost of replication [default: 1]
     #[arg(long, value_name = "N")]
     pub nodes: Option<usize>,
-    /// With --nodes: kill the broker that leads most partitions half-way; the report has the pause and what was lost
+    /// With --nodes: kill the broker that leads the most partitions halfway through, and report the failover pause and
+    /// any lost records
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub kill_one: Option<bool>,
-    /// Connect by TLS; a broker of our own gets a throw-away certificate
+    /// Connect with TLS; a local broker gets a temporary certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub tls: Option<bool>,
-    /// fetch.max.bytes of consumers [default: 1MiB]
+    /// Consumer fetch.max.bytes setting [default: 1MiB]
     #[arg(long, value_name = "SIZE")]
     pub fetch_max_bytes: Option<Bytes>,
-    /// Added to each round trip between the load and the broker, half of it each way, as over a network [default: 0s]
+    /// Simulated network round-trip time between clients and broker, half in each direction [default: 0s]
     #[arg(long, value_name = "TIME")]
     pub rtt: Option<Span>,
-    /// What is written before the load, to be read by it [default: 16MiB for fetch-hot, 8GiB for fetch-cold, else 0]
+    /// Amount of data to write before the run for consumers to read [default: 16MiB for fetch-hot, 8GiB for fetch-cold,
+    /// otherwise 0]
     #[arg(long, value_name = "SIZE")]
     pub preload: Option<Bytes>,
-    /// The load ends after this many bytes of keys and values, or after its time [default: by plan]
+    /// Stop early after writing this many bytes of keys and values [default: derived from the other options]
     #[arg(long, value_name = "SIZE", visible_alias = "disk-budget")]
     #[serde(alias = "disk-budget")]
     pub bytes: Option<Bytes>,
-    /// A setting of the topic, under Kafka's name; may be repeated
+    /// Topic setting, using Kafka's name; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     #[serde(default, deserialize_with = "pairs")]
     pub topic_config: Vec<Pair>,
-    /// In a workload file: settings of a broker of our own; on the command line that is --set
+    /// Workload files only: settings for the local broker, equivalent to --set.
     #[arg(skip)]
     #[serde(default, deserialize_with = "pairs")]
     pub broker_config: Vec<Pair>,
-    /// A limit on a figure of the report, such as "produce.response_us.p99 < 3ms"; broken: exit code 99. May be repeated
-    #[arg(long, value_name = "FIGURE<LIMIT")]
+    /// Limit on a metric in report.json, such as "produce.response_us.p99 < 3ms"; exits with 99 if it is not met. May
+    /// be repeated
+    #[arg(long, value_name = "METRIC<LIMIT")]
     #[serde(default, deserialize_with = "slo::table")]
     pub slo: Vec<Slo>,
-    /// The topic, which the run creates and deletes [default: a new name]
+    /// Name of the topic that the run creates and deletes [default: generated]
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
-    /// Seed of arrivals, sizes, keys and payloads [default: 1]
+    /// Random seed for arrival times, sizes, keys and payloads [default: 1]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 }

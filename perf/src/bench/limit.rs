@@ -33,7 +33,7 @@ impl FromStr for Limit {
         let (label, time) = text.split_once('=').ok_or_else(wrong)?;
         let rung = LADDER.into_iter().find(|rung| rung.label == label.trim()).ok_or_else(|| {
             let labels = LADDER.map(|rung| rung.label).join(", ");
-            format!("{label:?} is not a percentile of the report; write one of {labels}")
+            format!("{label:?} is not a supported percentile; use one of {labels}")
         })?;
         let us = time.trim_start_matches('<').parse::<Span>()?.0.as_secs_f64() * 1e6;
         if us > 0.0 { Ok(Limit { rung, us }) } else { Err(wrong()) }

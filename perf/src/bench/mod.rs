@@ -1,39 +1,43 @@
-//! `ringlog bench`: a load on a broker, its data checked, its figures written down.
+//! `ringlog bench`: puts a broker under load, verifies the data and writes a report.
 //!
-//! | file | what |
+//! A *local* broker is a child process of the benchmark. An *external* broker is selected with `--brokers`.
+//!
+//! | File | Purpose |
 //! |---|---|
-//! | `knobs` | what a user may turn: flags and workload files, defined once |
-//! | `workload` | workload files |
-//! | `builtin` | the files of `perf` that the binary carries |
-//! | `omb`, `properties` | workload and driver files of the OpenMessaging Benchmark |
-//! | `quantity` | times, sizes and words as people write them |
-//! | `settle` | knobs → plan, with the origin of every value |
-//! | `disk` | what a run writes, and whether it fits |
-//! | `device` | what the disk did meanwhile, by the kernel's counters |
-//! | `target` | the broker under load: a child of ours, the null broker, or somebody's |
-//! | `child` | a broker of our own as a second process |
-//! | `cluster` | several of them, and the one that is killed |
-//! | `replication` | the same load with one replica, in turns |
-//! | `host` | CPU time that others used meanwhile, or that the machine's host took |
-//! | `profile` | `perf` beside the broker |
-//! | `watch` | the live line, and the broker's CPU and memory while the load runs |
-//! | `outcome` | what the load measured → the report |
-//! | `session` | one broker under one load or several, cleaned up after |
-//! | `slo` | limits on figures |
-//! | `sweep`, `limit` | several rates: the highest under a limit, and latency against load |
-//! | `words` | a bench in words: header, settings, the command that repeats it |
-//! | `run` | one load: the order of things |
-//! | `marks` | when the broker rolled segments, took checkpoints, …, while the window was measured |
-//! | `series` | runs one after the other, each on a new broker |
-//! | `noise` | equal runs: the machine's A/A noise floor |
-//! | `pairs`, `side` | two settings, binaries or brokers in turns, and the verdict |
-//! | `floors` | what the machine can do without a broker |
-//! | `around` | the floors and the generator's ceiling right before and after a run |
-//! | `self_check` | a broker that is stopped: the lab proves itself |
+//! | `load_options` | Options shared by command-line flags and workload files |
+//! | `workload` | Loading and listing workload files |
+//! | `builtin` | Workloads and broker definitions embedded in the binary |
+//! | `omb`, `properties` | OpenMessaging Benchmark workload and driver files |
+//! | `quantity` | Parsing of durations, sizes and other option values |
+//! | `resolve` | Merges flags, workload file and defaults into a plan |
+//! | `disk_space` | Estimates how much a run writes and checks free space |
+//! | `disk_stats` | Samples the kernel's disk counters |
+//! | `target` | The broker under test: local, null or external |
+//! | `child` | Starts and stops a local broker |
+//! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
+//! | `replication` | Single-replica baseline runs that show the cost of replication |
+//! | `cpu_stats` | CPU steal time and CPU use by other processes |
+//! | `profile` | Profiles the broker with Linux `perf` |
+//! | `watch` | Progress line and resource sampling during a run |
+//! | `stages` | Per-stage latency from the broker's admin endpoint |
+//! | `broker_events` | Times of segment rolls, checkpoints and other background work |
+//! | `outcome` | Converts measurements into report sections |
+//! | `session` | Broker lifecycle and cleanup across one or more runs |
+//! | `slo` | Limits on report metrics (`--slo`) |
+//! | `sweep`, `limit` | `bench search` and `bench curve` |
+//! | `describe` | Run header, settings list and the command that repeats a run |
+//! | `run` | The steps of a single run |
+//! | `series` | Consecutive runs, each on a new broker |
+//! | `noise` | `bench noise`: variation between identical runs |
+//! | `pairs`, `side` | `bench compare`: interleaved runs of two settings, binaries or brokers |
+//! | `floors` | `bench floors`: hardware limits, measured without a broker |
+//! | `run_floors` | `--floors`: hardware and load generator limits for one run |
+//! | `self_check` | `bench self-check`: verifies latency measurement by pausing a broker |
 //!
-//! Invariants: nothing starts before the disk plan fits; a run that was interrupted still reports,
-//! marked partial; data of a broker of our own is gone afterwards, whatever happened, unless
-//! `--keep-data` says otherwise.
+//! Invariants:
+//! - A run starts only if its planned data fits on the disk.
+//! - An interrupted run still writes a report, marked as partial.
+//! - A local broker's data is deleted afterwards, even on failure, unless `--keep-data` is given.
 
 mod around;
 pub(crate) mod builtin;
@@ -81,40 +85,40 @@ pub(crate) use around::generator_ceiling;
 pub use run::run;
 pub use side::Settings;
 
-/// `ringlog bench`: a load, or a question of the lab's own.
+/// Arguments of `ringlog bench`.
 #[derive(clap::Args, Clone, Debug, Default)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Bench {
-    /// The lab's own questions; without one, the load.
+    /// The subcommand. Without one, a single benchmark runs.
     #[command(subcommand)]
     pub question: Option<Question>,
-    /// The load.
+    /// Options for a single benchmark.
     #[command(flatten)]
     pub args: BenchArgs,
 }
 
-/// What else a bench can be asked.
+/// Subcommands of `ringlog bench`.
 #[derive(clap::Subcommand, Clone, Debug)]
 pub enum Question {
-    /// The same load on a broker that keeps nothing: the generator's own ceiling
+    /// Measure the load generator's own limit against an in-memory null broker
     Null(Box<BenchArgs>),
-    /// The highest rate that keeps a limit on latency, by bisection
+    /// Find the highest rate that meets a latency limit
     Search(Box<sweep::SearchArgs>),
-    /// Latency against load: a run at each of several rates
+    /// Measure latency at each of several rates
     Curve(Box<sweep::CurveArgs>),
-    /// The same load ten times over: how far equal runs lie apart here, kept for comparisons
+    /// Repeat a run ten times to measure run-to-run noise, and save it for comparisons
     #[command(visible_alias = "aa")]
     Noise(Box<noise::NoiseArgs>),
-    /// Two settings, two binaries or two brokers under the same load in turns: faster, slower, or no change found
+    /// Compare two settings, binaries or brokers in interleaved runs
     #[command(visible_aliases = ["pairs", "ab"], after_help = pairs::AFTER)]
     Compare(Box<pairs::CompareArgs>),
-    /// The workloads that are built in, by name
+    /// List the built-in workloads
     Workloads(workload::WorkloadsArgs),
-    /// What this disk, loopback and processor can do by themselves: what bounds any broker here
+    /// Measure the limits of this machine's disk, loopback network and CPU
     Floors(floors::FloorsArgs),
-    /// Ringlog and another broker under the same load on the same cores, in turns
+    /// Start Ringlog and another broker, and compare them on the same cores
     Versus(Box<VersusArgs>),
-    /// Stop a broker under load: do the percentiles say what arithmetic demands?
+    /// Verify latency measurement by pausing a broker for a known time
     SelfCheck(self_check::SelfCheckArgs),
 }
 
@@ -151,76 +155,76 @@ pub fn answer(bench: &Bench, known: Settings) -> anyhow::Result<u8> {
     }
 }
 
-/// A load and where it goes.
+/// The load, the broker under test and the output options.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct BenchArgs {
-    /// What is sent.
+    /// Load options.
     #[command(flatten)]
     pub knobs: knobs::Knobs,
-    /// A workload: the name of one of ours (`ringlog bench workloads`), a TOML file whose keys are the flags of this command,
-    /// or YAML of the OpenMessaging Benchmark
+    /// Built-in workload (see `ringlog bench workloads`), TOML file with this command's flags as keys, or OpenMessaging
+    /// Benchmark YAML file
     #[arg(long, value_name = "NAME|FILE")]
     pub workload: Option<PathBuf>,
-    /// With a workload of the OpenMessaging Benchmark: its Kafka driver file
+    /// Kafka driver file for an OpenMessaging Benchmark workload
     #[arg(long, value_name = "FILE", requires = "workload")]
     pub driver: Option<PathBuf>,
-    /// Brokers to put under load, instead of one of our own; any that speaks the Kafka protocol
+    /// Test these running Kafka-compatible brokers instead of starting a local one
     #[arg(long, short, value_name = "HOST:PORT", visible_alias = "bootstrap-server", value_delimiter = ',', value_parser = crate::address::broker_address)]
     pub brokers: Vec<String>,
-    /// How to get in there.
+    /// TLS and SASL options for `--brokers`.
     #[command(flatten)]
     pub security: SecurityArgs,
-    /// Process of these brokers, if it runs here: the report then has its CPU and memory
+    /// Process ID of the broker, if it runs on this machine; adds its CPU and memory use to the report
     #[arg(long, value_name = "PID", requires = "brokers")]
     pub broker_pid: Option<u32>,
-    /// What the report calls these brokers [default: unknown]
+    /// Name to show for --brokers in the report [default: unknown]
     #[arg(long, value_name = "NAME", requires = "brokers")]
     pub broker_name: Option<String>,
-    /// These brokers acknowledge only what is on the device; the report says so, and takes your word for it
+    /// State in the report that --brokers flush before acknowledging; this is not verified
     #[arg(long, requires = "brokers")]
     pub broker_flushes: bool,
-    /// Put a broker that keeps nothing under load: the generator's own ceiling
+    /// Use an in-memory null broker, to measure the load generator's own limit
     #[arg(long, conflicts_with = "brokers")]
     pub null: bool,
-    /// Measure what bounds this load right before and after it, and the generator's own ceiling; or
-    /// take floors.json of the same machine
+    /// Measure hardware limits before and after the run, and the load generator's maximum; or read the hardware limits
+    /// from this machine's floors.json
     #[arg(long, value_name = "FILE", num_args = 0..=1)]
     pub floors: Option<Option<PathBuf>>,
-    /// The generator's ceiling is what this run is measured against: do not mark the run for being near it
+    /// Do not mark the run as generator-bound; for runs that are meant to approach the load generator's maximum
     #[arg(long, requires = "floors")]
     pub share_of_limit: bool,
-    /// Sample where the broker's CPU time goes meanwhile, with `perf`; the figures are the profiler's too then
+    /// Profile the broker's CPU use with `perf`; profiling overhead affects the results
     #[arg(long, conflicts_with = "null")]
     pub profile: bool,
-    /// Where the report goes [default: ringlog-runs/DATE-ID; in a checkout perf/runs/DATE-ID]
+    /// Report directory [default: ringlog-runs/DATE-ID, or perf/runs/DATE-ID in a checkout]
     #[arg(long, value_name = "DIR", help_heading = "Output")]
     pub out: Option<PathBuf>,
     /// Print report.json instead of the table
     #[arg(long, help_heading = "Output")]
     pub json: bool,
-    /// Where our own broker keeps its data while the run lasts; on a real disk [default: ~/.local/share/ringlog/data; in a
-    /// checkout perf/data]
-    #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true, help_heading = "Our own broker")]
+    /// Directory for the local broker's temporary data; must be on a real disk [default: ~/.local/share/ringlog/data,
+    /// or perf/data in a checkout]
+    #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true, help_heading = "Local broker")]
     pub data: PathBuf,
-    /// Leave that data there afterwards
-    #[arg(long, help_heading = "Our own broker")]
+    /// Keep the local broker's data after the run
+    #[arg(long, help_heading = "Local broker")]
     pub keep_data: bool,
-    /// CPUs of our own broker [default: the first that we may use]
-    #[arg(long, value_name = "LIST", help_heading = "Our own broker")]
+    /// CPUs for the local broker [default: the first available CPU]
+    #[arg(long, value_name = "LIST", help_heading = "Local broker")]
     pub broker_cores: Option<String>,
-    /// Another binary of ringlog as the broker; the load stays this one's
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["brokers", "null"], help_heading = "Our own broker")]
+    /// Run this ringlog binary as the broker; the current binary still generates the load
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["brokers", "null"], help_heading = "Local broker")]
     pub broker_binary: Option<PathBuf>,
-    /// A setting of our own broker, under Kafka's name or ours; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", help_heading = "Our own broker")]
+    /// Setting for the local broker; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", help_heading = "Local broker")]
     pub set: Vec<String>,
-    /// CPU of the generator [default: the second that we may use]
+    /// CPU for the load generator [default: the second available CPU]
     #[arg(long, value_name = "CPU", help_heading = "Generator")]
     pub load_core: Option<usize>,
-    /// Leave the generator to the scheduler, and let a broker of our own choose its CPUs: what a machine does that nobody arranged
+    /// Do not pin the load generator, and let the local broker choose its CPUs
     #[arg(long, conflicts_with = "load_core", help_heading = "Generator")]
     pub unpinned: bool,
-    /// In mode produce: do not read everything back afterwards
+    /// Skip the final verification read in --mode produce and after a leader change
     #[arg(long, help_heading = "Generator")]
     pub no_read_back: bool,
 }

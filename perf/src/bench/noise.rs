@@ -25,16 +25,16 @@ pub struct NoiseArgs {
     /// The load.
     #[command(flatten)]
     pub bench: BenchArgs,
-    /// Equal runs that count; an interval needs ten
+    /// Number of valid runs to collect; at least 10
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(10..=1000), help_heading = "Noise")]
     pub runs: u32,
-    /// Count runs from which the machine's host took CPU time, too: for a machine where it always does
+    /// Also accept runs with high CPU steal time, for machines that always have it
     #[arg(long, help_heading = "Noise")]
     pub disturbed: bool,
-    /// The disk is waited for at most this long between two runs
+    /// Longest wait between runs for the disk to become idle
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Noise")]
     pub quiet_max: Span,
-    /// Where the machines' noise floors are kept [default: ~/.local/share/ringlog/noise]
+    /// Directory for saved noise floors [default: ~/.local/share/ringlog/noise]
     #[arg(long, value_name = "DIR", help_heading = "Noise")]
     pub store: Option<PathBuf>,
 }
@@ -46,7 +46,7 @@ pub struct NoiseArgs {
 /// Whatever kept a load from starting, or a floor from being kept.
 pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     if args.bench.floors.is_some() {
-        bail!(exit::Usage::new("--floors belongs to one run, not to many equal ones"));
+        bail!(exit::Usage::new("--floors applies to a single run and cannot be used with `bench noise`"));
     }
     let mut session = Session::open(&args.bench)?;
     let mut series = Series::start(&args.bench.data, args.quiet_max)?;
@@ -62,7 +62,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
             missed += 1;
         }
         if missed >= MISSED_MIN && missed >= counted {
-            session.stop().context("after the last run")?;
+            session.stop().context("cleanup failed after the last run")?;
             terminal::note(&given_up(&document, missed, missed + counted));
             eprintln!("runs    {}", session.out().display());
             return Ok(exit::INVALID);
@@ -72,20 +72,21 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     let store = args.store.clone().unwrap_or_else(places::noise);
     print!("{}", compare::keep_noise(&runs::read(session.out())?, &store, args.disturbed)?);
     println!("runs    {}", session.out().display());
-    stopped.context("after the last run")?;
+    stopped.context("cleanup failed after the last run")?;
     Ok(0)
 }
 
 /// Why there is no floor, and what to do.
 fn given_up(last: &Document, missed: usize, runs: usize) -> String {
-    let reason = last.validity.reasons.first().map_or("it gave no reason", String::as_str);
+    let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
     let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();
     if validity::is_only_taken(last) {
-        let why = "a floor of this machine as it is: comparisons here are disturbed alike".to_string();
+        let why = "include runs with CPU steal time, since comparisons on this machine will have it too".to_string();
         next.insert(0, (why, validity::command(last, "noise --disturbed", &[])));
     }
     format!(
-        "\nNo noise floor: {missed} of {runs} runs do not count, so more of them would not help. The last one: {reason}\n{}",
+        "\nNo noise floor: {missed} of {runs} runs were invalid, so the measurement was abandoned. Last \
+         run: {reason}\n{}",
         validity::next_text(&next).trim_end()
     )
 }

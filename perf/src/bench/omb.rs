@@ -150,7 +150,8 @@ pub fn read(workload: &Path, driver: Option<&Path>, own: bool) -> anyhow::Result
     let compressed = omb.knobs.compression.is_some_and(|codec| codec.0 != Codec::None);
     if compressed && parsed.payload_file.is_some() && omb.knobs.payload_file.is_none() {
         bail!(
-            "{}: the payload file is not there, and how far it compresses decides the figures",
+            "{}: the payload file was not found; it is required because results depend on how well it \
+             compresses",
             place(workload)
         );
     }
@@ -160,11 +161,11 @@ pub fn read(workload: &Path, driver: Option<&Path>, own: bool) -> anyhow::Result
 /// Reads YAML whose keys are all among `keys`.
 fn parse<T: serde::de::DeserializeOwned>(text: &str, keys: &[&str]) -> anyhow::Result<T> {
     let value: serde_json::Value = serde_saphyr::from_str(text)?;
-    let fields = value.as_object().context("it is not a list of keys and values")?;
+    let fields = value.as_object().context("expected a YAML mapping of keys to values")?;
     if let Some(key) = fields.keys().find(|key| !keys.contains(&key.as_str())) {
         match nearest(key, keys.iter().copied()) {
             Some(near) => bail!("unknown key {key}; did you mean {near}?"),
-            None => bail!("OMB has no key {key}"),
+            None => bail!("unknown OpenMessaging Benchmark key {key}"),
         }
     }
     Ok(serde_json::from_value(value)?)
@@ -177,7 +178,7 @@ impl Omb {
 
     fn take_workload(&mut self, w: &Workload, path: &Path) -> anyhow::Result<()> {
         if w.producers_per_topic == 0 || w.topics == 0 || w.partitions_per_topic == 0 {
-            bail!("a load needs at least one topic, partition and producer");
+            bail!("a workload needs at least one topic, partition and producer");
         }
         let minutes = |n: u64| Some(Span(Duration::from_secs(n.saturating_mul(60))));
         let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
@@ -198,7 +199,7 @@ impl Omb {
         };
         if w.topics > 1 {
             self.note(format!(
-                "{} topics of {} partitions are loaded as one topic of {}",
+                "{} topics of {} partitions are combined into one topic of {}",
                 w.topics,
                 w.partitions_per_topic,
                 all(w.partitions_per_topic)
@@ -208,15 +209,16 @@ impl Omb {
         self.take_payload(w, path);
         if w.consumer_backlog_size_gb > 0 {
             if !reads {
-                bail!("consumerBacklogSizeGB without consumers: nobody would drain it");
+                bail!("consumerBacklogSizeGB requires at least one consumer");
             }
             // OMB's GB are 2^30.
             self.knobs.preload = Some(Bytes(w.consumer_backlog_size_gb.saturating_mul(1 << 30)));
             self.knobs.start_at = Some(StartAt::Start);
-            self.note("the backlog is written as fast as possible before the load, not at its rate beside paused consumers");
+            self.note("the backlog is written at full speed before the run, not at producerRate with paused consumers");
             if w.backlog_drain_ratio.is_some_and(|ratio| ratio < 1.0) {
                 self.note(
-                    "backlogDrainRatio is left aside: the load lasts testDurationMinutes, drained or not",
+                    "backlogDrainRatio is ignored: the run lasts testDurationMinutes even if a backlog \
+                     remains",
                 );
             }
         }
@@ -227,7 +229,7 @@ impl Omb {
         let unthrottled = w.producer_rate >= UNTHROTTLED;
         if unthrottled {
             self.knobs.depth = Some(5);
-            self.note(format!("producerRate {} means as fast as possible: a closed loop", w.producer_rate));
+            self.note(format!("producerRate {} is treated as unlimited (closed loop)", w.producer_rate));
         } else if w.producer_rate == 0.0 {
             self.search = true;
         } else {
@@ -239,7 +241,8 @@ impl Omb {
             KeyDistributor::KeyRoundRobin => {
                 self.knobs.keys = Some(KEYS);
                 if unthrottled {
-                    self.note("a closed loop fills partitions in turn and draws each one's keys at random");
+                    self.note("in a closed loop, partitions are filled round-robin and keys are chosen at random \
+                         within each partition");
                 } else {
                     self.knobs.key_spread = Some(KeySpread::RoundRobin);
                 }
@@ -255,7 +258,7 @@ impl Omb {
             let folders = path.ancestors().skip(1).take(3).chain([Path::new("")]);
             match folders.map(|folder| folder.join(file)).find(|path| path.is_file()) {
                 Some(found) => self.knobs.payload_file = Some(found.to_string_lossy().into_owned()),
-                None => self.note(format!("payload file {} is not there: random bytes", file.display())),
+                None => self.note(format!("payload file {} was not found; using random bytes", file.display())),
             }
         }
     }
@@ -263,19 +266,19 @@ impl Omb {
     fn take_driver(&mut self, d: &Driver, own: bool) -> anyhow::Result<()> {
         if !d.driver_class.ends_with(".KafkaBenchmarkDriver") {
             bail!(
-                "driverClass {} is not OMB's Kafka driver; only that protocol is spoken here",
+                "driverClass {} is not OMB's Kafka driver; only the Kafka protocol is supported",
                 d.driver_class
             );
         }
         match d.replication_factor {
             Some(n) if own && n > 1 => {
-                self.note(format!("replicationFactor {n} needs {n} brokers and ours is one: 1"))
+                self.note(format!("replicationFactor {n} needs {n} brokers; using 1 for the single local broker"))
             }
             n => self.knobs.replication_factor = n,
         }
         for (name, value) in properties::read(&d.topic_config) {
             if own && name == "min.insync.replicas" {
-                self.note(format!("min.insync.replicas={value} needs more brokers than our one: left out"));
+                self.note(format!("min.insync.replicas={value} is ignored for the single local broker"));
             } else {
                 self.knobs.topic_config.push(super::quantity::Pair { name, value });
             }
@@ -293,7 +296,7 @@ impl Omb {
             }
         }
         if !aside.is_empty() {
-            self.note(format!("left aside, as they are about another client or place: {}", aside.join(" ")));
+            self.note(format!("ignored client settings that do not apply to this load generator: {}", aside.join(" ")));
         }
         if self.knobs.compression.is_some_and(|CodecWord(codec)| codec == Codec::None) {
             self.knobs.compression = None;

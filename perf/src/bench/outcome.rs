@@ -95,35 +95,36 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<Others>) -
     let mut reasons = Vec::new();
     if is_late(late_share) && open {
         reasons.push(format!(
-            "{:.1} % of sends left more than 1 ms after their plan: the generator could not keep up",
+            "{:.1} % of sends were more than 1 ms behind schedule: the generator could not keep up",
             late_share * 100.0
         ));
     }
     if !kept_up(achieved_share) && !outcome.interrupted {
         let why = if achieved_share < 1.0 {
-            "the broker could not keep up with it"
+            "the broker could not keep up"
         } else {
-            "what the warm-up fell behind was caught up with in the window"
+            "a backlog from the warm-up was cleared during the measurement"
         };
         reasons.push(format!("{:.1} % of the planned rate was acknowledged: {why}", achieved_share * 100.0));
     }
     let idle = if plan.mode.produces() { counts.records_in == 0 } else { counts.records_out == 0 };
     if idle && !outcome.interrupted {
-        reasons.push("nothing was answered within the window: the broker stood still".to_string());
+        reasons.push("the broker stalled: no records were acknowledged or read during the measurement".to_string());
     }
     let steal_share = others.map(|others| others.steal);
     if let Some(share) = steal_share.filter(|share| is_taken(*share)) {
         reasons.push(format!(
-            "{:.1} % of the CPU time was taken by the machine's host (steal): for other machines, or for this one's disk",
+            "{:.1} % of CPU time was taken by the hypervisor (steal), for other virtual machines or for \
+             this machine's virtual disk",
             share * 100.0
         ));
     }
     for (code, count) in &outcome.errors {
         reasons
-            .push(format!("{count} records were refused with {}", wire::ErrorCode::from_code(*code).name()));
+            .push(format!("{count} records were rejected with {}", wire::ErrorCode::from_code(*code).name()));
     }
     if outcome.unanswered > 0 {
-        reasons.push(format!("{} records were never answered", outcome.unanswered));
+        reasons.push(format!("{} records received no response", outcome.unanswered));
     }
     if let Some(failure) = &outcome.failure {
         reasons.push(failure.to_string());

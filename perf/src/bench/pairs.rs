@@ -34,28 +34,28 @@ Exit codes: 0 no regression of B · 5 a data check failed · 6 no verdict · 10 
 /// `ringlog bench compare`
 #[derive(clap::Args, Clone, Debug)]
 pub struct CompareArgs {
-    /// What is compared with, and what is compared: NAME=VALUE, a binary of ringlog, HOST:PORT, or `default`
+    /// Baseline (A) and candidate (B): NAME=VALUE, a ringlog binary, HOST:PORT, or `default`
     #[arg(value_names = ["A", "B"], num_args = 0..=2)]
     pub sides: Vec<String>,
-    /// A word of A, taken as it is; may be repeated
-    #[arg(long, value_name = "WORD", help_heading = "Comparison")]
+    /// Add one setting, binary or address to A without splitting it at spaces; may be repeated
+    #[arg(long, value_name = "WORD", help_heading = "ITEM")]
     pub a: Vec<String>,
-    /// A word of B, taken as it is; may be repeated
-    #[arg(long, value_name = "WORD", help_heading = "Comparison")]
+    /// Add one setting, binary or address to B without splitting it at spaces; may be repeated
+    #[arg(long, value_name = "WORD", help_heading = "ITEM")]
     pub b: Vec<String>,
-    /// Pairs of runs; a verdict needs five
+    /// Number of A/B pairs to run; a verdict needs at least 5
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=500), help_heading = "Comparison")]
     pub pairs: u32,
-    /// A metric that decides; may be repeated [default: throughput and produce_p99]
+    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
     #[arg(long, value_name = "NAME", value_delimiter = ',', help_heading = "Comparison")]
     pub metric: Vec<String>,
-    /// Write the page there as well; it lies beside the runs in any case
+    /// Write an extra copy of the HTML report to this file
     #[arg(long, value_name = "FILE", help_heading = "Comparison")]
     pub html: Option<PathBuf>,
-    /// Where the machines' noise floors are [default: ~/.local/share/ringlog/noise and perf/noise]
+    /// Directory of saved noise floors [default: ~/.local/share/ringlog/noise and perf/noise]
     #[arg(long, value_name = "DIR", help_heading = "Comparison")]
     pub noise: Option<PathBuf>,
-    /// The disk is waited for at most this long between two runs
+    /// Longest wait between runs for the disk to become idle
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Comparison")]
     pub quiet_max: Span,
     /// The load that both sides share.
@@ -69,7 +69,7 @@ pub struct CompareArgs {
 /// Sides that are none, or whatever kept a load from running.
 pub fn run(args: &CompareArgs, known: Settings) -> anyhow::Result<u8> {
     if args.bench.floors.is_some() {
-        bail!(exit::Usage::new("--floors belongs to one run, not to a comparison"));
+        bail!(exit::Usage::new("--floors applies to a single run and cannot be used with `bench compare`"));
     }
     compare::check_metrics(&args.metric)?;
     let sides = sides(args, known)?;
@@ -101,13 +101,14 @@ pub fn run(args: &CompareArgs, known: Settings) -> anyhow::Result<u8> {
         }
         if pair == 0 && taken > 0 {
             terminal::note(
-                "note    the machine's host takes CPU time. Runs in turns are disturbed alike, so what is found below holds; a small change may not be seen",
+                "note    CPU steal time is high. It affects both sides equally, so the verdict is valid, \
+                 but a small change may go undetected",
             );
         }
     }
     let stopped = sessions.iter_mut().try_for_each(Session::stop);
     let code = judge(args, &sides, &dirs, &out)?;
-    stopped.context("after the last run")?;
+    stopped.context("cleanup failed after the last run")?;
     Ok(code)
 }
 
@@ -124,8 +125,8 @@ fn sides(args: &CompareArgs, known: Settings) -> anyhow::Result<[Side; 2]> {
     let sides = [Side::read(&words(a, &args.a), known)?, Side::read(&words(b, &args.b), known)?];
     if sides[0] == sides[1] {
         bail!(exit::Usage::new(
-            "A and B are the same: name what differs, such as `ringlog bench compare partitions=6 partitions=600`; \
-             `ringlog bench noise` measures how far equal runs lie apart"
+            "A and B are the same: specify a difference, such as `ringlog bench compare partitions=6 \
+             partitions=600`; `ringlog bench noise` measures the variation between identical runs"
         ));
     }
     Ok(sides)

@@ -60,7 +60,7 @@ impl Profiler {
         match child {
             Ok(child) => Some(Profiling { child, out: self.out.clone() }),
             Err(e) => {
-                eprintln!("ringlog: no profile: {e}");
+                eprintln!("ringlog: profiling failed: {e}");
                 None
             }
         }
@@ -71,8 +71,8 @@ impl Profiling {
     /// Ends it and reads what it saw; `None`, with a note, if that was nothing.
     pub(super) fn finish(mut self) -> Option<Profile> {
         signal(&self.child, Signal::INT);
-        let read = self.child.wait().context("wait for perf").and_then(|_| self.read());
-        read.inspect_err(|e| eprintln!("ringlog: no profile: {}", sentence(e))).ok()
+        let read = self.child.wait().context("cannot wait for perf").and_then(|_| self.read());
+        read.inspect_err(|e| eprintln!("ringlog: profiling failed: {}", sentence(e))).ok()
     }
 
     fn read(&self) -> anyhow::Result<Profile> {
@@ -81,11 +81,11 @@ impl Profiling {
             .arg(self.out.join(FILE))
             .stdin(Stdio::null())
             .output()
-            .context("run perf report")?;
+            .context("cannot run perf report")?;
         let hot = hot(&String::from_utf8_lossy(&output.stdout));
         if hot.is_empty() {
             let said = String::from_utf8_lossy(&output.stderr);
-            bail!("perf saw nothing; it said: {}", last_words(&said));
+            bail!("perf recorded no samples; last output: {}", last_words(&said));
         }
         Ok(Profile { hertz: HERTZ, file: FILE.to_string(), hot })
     }

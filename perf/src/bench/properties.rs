@@ -42,10 +42,10 @@ pub(super) fn take(knobs: &mut Knobs, role: Role, name: &str, value: &str) -> an
         || (name == "security.protocol" && value != "PLAINTEXT")
     {
         // Without the value, which may be a secret.
-        bail!("{name}: a driver file is for plain text; move TLS and SASL to a file for --command-config");
+        bail!("{name}: TLS and SASL settings are not supported in a driver file; pass them with --command-config");
     }
     if name == "transactional.id" {
-        bail!("{}: a driver file makes no transactions; drop it and use --transactional", wrong());
+        bail!("{}: not supported in a driver file; remove it and use --transactional", wrong());
     }
     match (role, name) {
         (Role::Producer | Role::Common, "acks") => {

@@ -160,7 +160,7 @@ impl FromStr for Share {
             None => (text, 1.0),
         };
         let share = number.trim().parse::<f64>().ok().map(|n| n * unit).filter(|s| (0.0..=1.0).contains(s));
-        share.map(Share).ok_or_else(|| format!("{text:?} is not a share; write 50% or 0.5"))
+        share.map(Share).ok_or_else(|| format!("{text:?} is not a fraction between 0 and 1; write 50% or 0.5"))
     }
 }
 
@@ -280,7 +280,7 @@ fn deserialize<'de, D: Deserializer<'de>, T: FromStr<Err = String>>(deserializer
     impl<T: FromStr<Err = String>> Visitor<'_> for Text<T> {
         type Value = T;
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a number or a text with a unit")
+            f.write_str("a number or a string with a unit")
         }
         fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<T, E> {
             text.parse().map_err(E::custom)

@@ -37,7 +37,7 @@ impl Turns {
             return None;
         }
         if matches!(plan.pace, Pace::OfMax { .. }) {
-            terminal::note("note    what replication takes is compared at one rate; give it with --rate");
+            terminal::note("note    the cost of replication is not measured with --rate-of-max; use --rate");
             return None;
         }
         // Half a plan of rates is another load.
@@ -55,11 +55,11 @@ impl Turns {
     pub(super) fn take(&mut self, session: &mut Session) -> anyhow::Result<()> {
         self.taken += 1;
         let name = format!("one-replica-{}", self.taken);
-        terminal::note(&format!("turn    the same load with one replica ({} of 2)", self.taken));
+        terminal::note(&format!("run     baseline with one replica ({} of 2)", self.taken));
         let settled = session.settle(&self.knobs, Some(self.taken))?;
         let (run, outcome) = session.measure(settled, format!("{}-{name}", session.run_id()))?;
         let dir = session.out().join(&name);
-        run.write(&dir).with_context(|| format!("write the report to {}", dir.display()))?;
+        run.write(&dir).with_context(|| format!("cannot write the report to {}", dir.display()))?;
         if run.document.verdict == Verdict::DataCheckFailed {
             self.broken = Some(dir.display().to_string());
         }

@@ -33,7 +33,7 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
             let goes_on = run.document.failover.is_none() && !run.document.partial;
             // The run is worth its report without the last turn too.
             if goes_on && let Err(e) = turns.take(&mut session) {
-                eprintln!("ringlog: the second turn with one replica: {}", sentence(&e));
+                eprintln!("ringlog: the second baseline run with one replica failed: {}", sentence(&e));
             }
             turns.compare(&mut run);
         }
@@ -41,7 +41,7 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
     });
     let stopped = session.stop();
     let (run, outcome) = measured?;
-    run.write(&out).with_context(|| format!("write the report to {}", out.display()))?;
+    run.write(&out).with_context(|| format!("cannot write the report to {}", out.display()))?;
     if args.json {
         println!("{}", serde_json::to_string_pretty(&run.document)?);
     } else {
@@ -55,8 +55,8 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
     }
     match stopped {
         // The run has something worse to say already.
-        Err(e) if code != 0 => eprintln!("ringlog: after the run: {}", sentence(&e)),
-        stopped => stopped.context("after the run")?,
+        Err(e) if code != 0 => eprintln!("ringlog: cleanup failed after the run: {}", sentence(&e)),
+        stopped => stopped.context("cleanup failed after the run")?,
     }
     Ok(code)
 }

@@ -25,7 +25,7 @@ pub(super) struct Series {
 impl Series {
     /// Watches the disk of `data` from now on, and waits for it at most `quiet_max` between two runs.
     pub(super) fn start(data: &Path, quiet_max: Span) -> anyhow::Result<Series> {
-        std::fs::create_dir_all(data).with_context(|| format!("create {}", data.display()))?;
+        std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
         Ok(Series { watch: Watch::new(data, DIRTY_MAX, quiet_max.0), runs: 0 })
     }
 
@@ -47,10 +47,10 @@ impl Series {
         }
         let name = format!("{:02}", self.runs);
         let measured = session.measure(settled, format!("{}-{name}", session.run_id()));
-        session.pause().context("after a run")?;
+        session.pause().context("cleanup failed after a run")?;
         let (run, outcome) = measured?;
         let dir = session.out().join(&name);
-        run.write(&dir).with_context(|| format!("write the report to {}", dir.display()))?;
+        run.write(&dir).with_context(|| format!("cannot write the report to {}", dir.display()))?;
         terminal::note(&format!("run {name}{word}  {}", line(&run.document)));
         let code = exit_code(&run.document, &outcome);
         Ok((run.document, code))

@@ -65,7 +65,7 @@ impl Session {
             args.set.splice(0..0, sets);
         } else if !sets.is_empty() {
             eprintln!(
-                "note    for brokers of our own only, and not set here: {}",
+                "note    broker settings apply only to local brokers and were ignored: {}",
                 sets.iter().map(|set| redacted(set)).collect::<Vec<_>>().join(" ")
             );
         }
@@ -182,7 +182,7 @@ impl Session {
         if settled.kill_one && killed.is_none() && !outcome.interrupted {
             validity
                 .reasons
-                .push("no broker was killed: the load was over before, or nobody led it".to_string());
+                .push("no broker was killed: the run ended too early, or no partition leader was found".to_string());
         }
         let document = Document {
             schema_version: SCHEMA_VERSION,
@@ -288,7 +288,7 @@ fn access(args: &BenchArgs, file: &Knobs) -> anyhow::Result<(Access, Option<Cert
         return Ok((security.read()?.access, None));
     }
     if args.security.is_given() {
-        eprintln!("note    --command-config and -X are for --brokers; a broker of our own takes --tls");
+        eprintln!("note    --command-config and -X apply only to --brokers; use --tls for a local broker");
     }
     let certificate = (tls == Some(true)).then(Certificate::new).transpose()?;
     let properties = certificate.iter().map(Certificate::trust).collect();
@@ -299,7 +299,7 @@ fn payload(file: &Path) -> anyhow::Result<Payload> {
     let refuse = |what: String| exit::Usage::new(format!("payload file {}: {what}", file.display()));
     let length = std::fs::metadata(file).map_err(|e| refuse(e.to_string()))?.len();
     if !(1..=PAYLOAD_FILE_BYTES_MAX).contains(&length) {
-        return Err(refuse(format!("it has {length} bytes, not 1 to {PAYLOAD_FILE_BYTES_MAX}")).into());
+        return Err(refuse(format!("its size is {length} bytes; expected 1 to {PAYLOAD_FILE_BYTES_MAX}")).into());
     }
     Ok(Payload::Bytes(std::fs::read(file).map_err(|e| refuse(e.to_string()))?.into()))
 }

@@ -49,7 +49,7 @@ impl Side {
                 side.set(name, value, word, known)?;
             } else if Path::new(word).is_dir() {
                 bail!(Usage::new(format!(
-                    "{word} is a folder; runs that are there already are compared by `ringlog report compare A B`"
+                    "{word} is a directory; compare existing runs with `ringlog report compare A B`"
                 )));
             } else if Path::new(word).is_file() {
                 side.binary = Some(std::path::absolute(word)?);
@@ -57,7 +57,7 @@ impl Side {
                 side.brokers = word.split(',').map(str::to_string).collect();
             } else {
                 bail!(Usage::new(format!(
-                    "{word} is neither NAME=VALUE nor a binary of ringlog nor a broker's HOST:PORT; `{PLAIN}` changes nothing"
+                    "{word} is not NAME=VALUE, a ringlog binary, a broker's HOST:PORT or `{PLAIN}`"
                 )));
             }
         }
@@ -104,11 +104,11 @@ impl Side {
         args.broker_binary = self.binary.clone().or(args.broker_binary);
         if !args.brokers.is_empty() && (!self.broker.is_empty() || args.broker_binary.is_some()) {
             let what = self.broker.first().map_or("a binary", String::as_str);
-            bail!(Usage::new(format!("{what} is for brokers of our own, not for one that runs already")));
+            bail!(Usage::new(format!("{what} applies only to local brokers, not to a broker that is already running")));
         }
         // Another binary knows its settings itself.
         if !self.broker.is_empty() && args.broker_binary.is_none() {
-            (known.check)(&self.broker).context("a broker's setting").map_err(Usage::because)?;
+            (known.check)(&self.broker).context("invalid broker setting").map_err(Usage::because)?;
         }
         Ok(args)
     }

@@ -85,7 +85,7 @@ impl Slo {
         if !figures().any(|figure| figure == key) {
             let near = nearest(key, figures());
             let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-            return Err(format!("{key} is no figure of report.json{hint}"));
+            return Err(format!("{key} is not a metric in report.json{hint}"));
         }
         let found = ORDERS.iter().find_map(|(sign, order)| Some((*order, text.strip_prefix(sign)?)));
         let (order, value) = found.ok_or_else(|| format!("{text:?} is not a limit; write \"< 3ms\""))?;

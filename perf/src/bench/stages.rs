@@ -47,7 +47,7 @@ impl Look {
                 }
             }
         });
-        taken.map_err(|(entry, why)| anyhow!("the broker's histograms, entry {entry}: {why}"))
+        taken.map_err(|(entry, why)| anyhow!("cannot read entry {entry} of the broker's histograms: {why}"))
     }
 
     fn take_metrics(&mut self, page: &str) {
@@ -90,7 +90,7 @@ impl Look {
         for (name, after) in &self.histograms {
             let mut within = after.clone();
             if let Some(before) = start.histograms.get(name) {
-                within.subtract(before).map_err(|e| anyhow!("the broker's histogram {name}: {e}"))?;
+                within.subtract(before).map_err(|e| anyhow!("cannot compute the change in broker histogram {name}: {e}"))?;
             }
             match name.split_once('.') {
                 Some((api, stage)) => stages.time_us.extend(StageTime::of(api, stage, &within)),

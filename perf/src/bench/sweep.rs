@@ -40,16 +40,16 @@ const OMB_LIMIT: Rung = P99;
 /// `ringlog bench search`
 #[derive(clap::Args, Clone, Debug)]
 pub struct SearchArgs {
-    /// The load; what it says of rates is left aside.
+    /// The load. Its rate options are ignored.
     #[command(flatten)]
     pub bench: BenchArgs,
-    /// The latency that must not be exceeded, from the planned send to the acknowledgement: p50, p90, p99, p99.9 or p99.99
+    /// Latency limit, from scheduled send to acknowledgement, at p50, p90, p99, p99.9 or p99.99
     #[arg(long, value_name = "PERCENTILE=TIME", default_value = "p99.9=10ms", help_heading = "Search")]
     pub limit: Limit,
-    /// The search ends when the best rate and the next that does not hold are this near
+    /// Stop when the highest passing rate and the lowest failing rate differ by at most this fraction
     #[arg(long, value_name = "SHARE", default_value = "5%", help_heading = "Search")]
     pub tolerance: Share,
-    /// … or after so many rates
+    /// Maximum number of rates to try
     #[arg(long, value_name = "N", default_value_t = STEPS, help_heading = "Search")]
     pub steps: usize,
 }
@@ -57,10 +57,10 @@ pub struct SearchArgs {
 /// `ringlog bench curve`
 #[derive(clap::Args, Clone, Debug)]
 pub struct CurveArgs {
-    /// The load; what it says of rates is left aside.
+    /// The load. Its rate options are ignored.
     #[command(flatten)]
     pub bench: BenchArgs,
-    /// Rates to try, records per second
+    /// Rates to try, in records per second
     #[arg(
         long,
         value_name = "N,…",
@@ -69,7 +69,7 @@ pub struct CurveArgs {
         help_heading = "Curve"
     )]
     pub rates: Vec<f64>,
-    /// Rates to try, as shares of what a closed loop reaches first
+    /// Rates to try, as fractions of the maximum rate, which is measured first
     #[arg(
         long,
         value_name = "SHARE,…",
@@ -102,7 +102,8 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
 pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
     let limit = Limit { rung: OMB_LIMIT, us: 1e6 };
     eprintln!(
-        "note    producerRate 0: searching the highest rate with {limit}; `ringlog bench search` takes other limits"
+        "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
+         to set another limit"
     );
     search(&SearchArgs { bench: args.clone(), limit, tolerance: Share(0.05), steps: STEPS })
 }
@@ -114,7 +115,7 @@ pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
 pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     let asked = if args.rates.is_empty() { args.shares.len() } else { args.rates.len() };
     if !(1..=POINTS_MAX).contains(&asked) {
-        bail!(exit::Usage::new(format!("a curve has between 1 and {POINTS_MAX} rates")));
+        bail!(exit::Usage::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
     }
     let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None)?;
     let result = sweep.walk(args);
@@ -145,11 +146,11 @@ impl Sweep {
         // The disk must hold the largest of them; a topic goes before the next one comes.
         let largest = session.settle(&at(&knobs, Rate::OfMax(1.0)), None)?;
         if !largest.plan.mode.produces() {
-            bail!(exit::Usage::new("rates are of producers; use --mode both or produce"));
+            bail!(exit::Usage::new("search and curve vary the produce rate; use --mode both or produce"));
         }
         if largest.kill_one {
             bail!(exit::Usage::new(
-                "--kill-one is for one load: further rates would meet fewer brokers; drop it"
+                "--kill-one applies to a single run, because later runs would have fewer brokers; drop it"
             ));
         }
         session.start(&largest)?;
@@ -178,7 +179,7 @@ impl Sweep {
         let run_id = format!("{}-{name}", self.session.run_id());
         let (run, outcome) = self.session.measure(settled, run_id)?;
         let dir = self.session.out().join(&name);
-        run.write(&dir).with_context(|| format!("write the report to {}", dir.display()))?;
+        run.write(&dir).with_context(|| format!("cannot write the report to {}", dir.display()))?;
         self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
         self.interrupted |= outcome.interrupted;
         let planned = match outcome.pace {
@@ -254,7 +255,7 @@ impl Sweep {
 
     fn bisect(&mut self, args: &SearchArgs) -> anyhow::Result<()> {
         self.point(Rate::OfMax(0.5))?;
-        let max = self.max_records_per_s.context("the first point finds the maximum")?;
+        let max = self.max_records_per_s.context("the first run did not determine the maximum rate")?;
         // The maximum itself is never asked for: at it, every queue grows.
         while !self.interrupted && self.points.len() < args.steps && !is_futile(&self.points) {
             let Some(next) = next_rate(&self.points, max, args.tolerance.0) else { break };
@@ -276,7 +277,7 @@ impl Sweep {
                 ..document
             };
             let out = self.session.out();
-            curve::write(out, &document).with_context(|| format!("write curve.json to {}", out.display()))?;
+            curve::write(out, &document).with_context(|| format!("cannot write curve.json to {}", out.display()))?;
             if self.json {
                 println!("{}", serde_json::to_string_pretty(&document)?);
             } else {
@@ -286,7 +287,7 @@ impl Sweep {
                 }
             }
             result?;
-            stopped.context("after the last run")?;
+            stopped.context("cleanup failed after the last run")?;
             let data = document.points.iter().any(|p| p.stopped_by == Some(Bound::Data));
             let none = document.found.as_ref().is_some_and(|found| found.records_per_s == 0.0);
             return Ok(match () {
@@ -297,7 +298,7 @@ impl Sweep {
             });
         }
         result?;
-        stopped.context("after the last run")?;
+        stopped.context("cleanup failed after the last run")?;
         Ok(0)
     }
 }
@@ -403,16 +404,16 @@ fn found(points: &[CurvePoint], max: f64, limit: Limit) -> Found {
     let stopped_by = broken.and_then(|p| p.stopped_by);
     let end = match (broken, stopped_by) {
         (Some(p), Some(bound)) => {
-            format!("{} was stopped by {}", rate(p.records_per_s), bound.words())
+            format!("{} failed because of {}", rate(p.records_per_s), bound.words())
         }
-        _ => format!("nothing stopped it below {}, which a closed loop reaches", rate(max)),
+        _ => format!("no rate failed below the closed-loop maximum of {}", rate(max)),
     };
     let start = match best {
-        Some(p) => format!("{} records/s ({:.1} MB/s) keep {limit}", rate(p.records_per_s), p.mb_per_s),
-        None => format!("no rate that was tried keeps {limit}"),
+        Some(p) => format!("{} records/s ({:.1} MB/s) meets {limit}", rate(p.records_per_s), p.mb_per_s),
+        None => format!("no tested rate meets {limit}"),
     };
     let end = if is_futile(points) {
-        format!("{end}; the search ended early, for other rates would be disturbed alike")
+        format!("{end}; the search ended early because the same interference would affect other rates")
     } else {
         end
     };
@@ -432,9 +433,9 @@ fn line(number: usize, point: &CurvePoint) -> String {
     let ladder = point.response_us.map(|p| p.ladder()).unwrap_or_default();
     let [p50, _, p99, p999, _] = ladder.map(ms);
     let end = match point.stopped_by {
-        None if point.held => "held".to_string(),
+        None if point.held => "passed".to_string(),
         None => "interrupted".to_string(),
-        Some(bound) => format!("stopped by {}", bound.words()),
+        Some(bound) => format!("failed: {}", bound.words()),
     };
     format!(
         "{number:>2} {:>9}/s {:>7.1} MB/s  p50 {p50:>5}  p99 {p99:>5}  p99.9 {p999:>5} ms  {end}",

@@ -75,14 +75,14 @@ impl Target {
         }
         if args.null {
             let null = NullBroker::launch(around::null_options(plan, around::cores(args, plan)))
-                .context("start the null broker")?;
+                .context("cannot start the null broker")?;
             return Ok(Target::Null(null));
         }
         // What is not kept lies where it is found if nobody is left to remove it.
         let ours = args.data.join("bench");
         scratch::remove_abandoned(&ours);
         let exe = match &args.broker_binary {
-            None => std::env::current_exe().context("find this binary")?,
+            None => std::env::current_exe().context("cannot locate the ringlog executable")?,
             Some(exe) => exe.clone(),
         };
         let name = match &args.broker_binary {
@@ -102,7 +102,7 @@ impl Target {
                 let scratch = Scratch::new(&ours, &format!("own{number}"));
                 scratch.map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) })
             };
-            let data = data.with_context(|| format!("create a directory in {}", args.data.display()))?;
+            let data = data.with_context(|| format!("cannot create a directory in {}", args.data.display()))?;
             if id == 1 {
                 disk::check(&data.path, disk::disk_bytes(plan, &args.set).saturating_mul(settled.copies()))?;
             }
@@ -167,10 +167,10 @@ impl Target {
 
     /// Ends a broker of our own at once, as a crash does.
     pub(super) fn kill(&mut self, id: i32) -> anyhow::Result<()> {
-        let Target::Own { nodes, .. } = self else { bail!("only brokers of our own are killed") };
+        let Target::Own { nodes, .. } = self else { bail!("only local brokers can be killed") };
         let index = usize::try_from(id).ok().and_then(|id| id.checked_sub(1));
         let node = index.and_then(|index| nodes.get_mut(index));
-        node.with_context(|| format!("broker {id} is none of ours"))?.broker.kill();
+        node.with_context(|| format!("broker {id} was not started by this benchmark"))?.broker.kill();
         Ok(())
     }
 
@@ -229,7 +229,7 @@ impl Target {
 
     /// Deletes the topic of a finished load. The caller must know that the load created it.
     pub(super) fn delete_topic(&self, plan: &Plan) -> anyhow::Result<()> {
-        let left = || format!("topic {} is left behind", plan.topic);
+        let left = || format!("cannot delete topic {}", plan.topic);
         match Client::connect_any(&plan.brokers, &plan.access)
             .and_then(|mut client| delete_topic(&mut client, &plan.topic))
         {

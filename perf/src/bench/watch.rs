@@ -123,13 +123,13 @@ pub(super) fn watch(progress: &Receiver<Progress>, target: &mut Target, mut want
 
 fn name(phase: Phase) -> &'static str {
     match phase {
-        Phase::Touch => "touch",
+        Phase::Touch => "prepare",
         Phase::Preload => "preload",
         Phase::Calibrate => "maximum",
         Phase::WarmUp => "warm-up",
         Phase::Measure => "measure",
         Phase::Drain => "drain",
-        Phase::ReadBack => "read",
+        Phase::ReadBack => "verify",
     }
 }
 

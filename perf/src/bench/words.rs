@@ -33,7 +33,7 @@ pub(super) fn header(settled: &Settled, machine: &MachineFingerprint, broker: &B
         Span(plan.warm_up),
     ));
     if usable_cpus().len() < 2 {
-        eprintln!("note    one CPU for broker and generator: these are smoke figures");
+        eprintln!("note    the broker and the load generator share one CPU; treat the results as a smoke test");
     }
 }
 
@@ -43,7 +43,7 @@ fn pace_label(settled: &Settled) -> String {
     match (plan.pace, load.rate_plan) {
         _ if !plan.mode.produces() => plan.mode.to_string(),
         (Pace::OfMax { share, .. }, _) => {
-            format!("open loop at {} of the maximum, which is found first", Share(share))
+            format!("open loop at {} of the maximum, which is measured first", Share(share))
         }
         (_, Some(stages)) => format!("open loop, {stages}"),
         _ => load.arrivals.label(),

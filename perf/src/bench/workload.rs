@@ -43,14 +43,15 @@ pub(super) fn unknown(path: &Path) -> Usage {
     let near = nearest(&name, builtin::workloads().map(|(known, _)| known));
     let meant = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     Usage::new(format!(
-        "cannot read workload {name}: there is no such file, and none of ours has this name{meant} (`ringlog bench workloads` lists them)"
+        "cannot read workload {name}: no such file or built-in workload{meant} (`ringlog bench \
+         workloads` lists them)"
     ))
 }
 
 /// `ringlog bench workloads`
 #[derive(clap::Args, Clone, Debug)]
 pub struct WorkloadsArgs {
-    /// Print this one's file instead, to change it: `ringlog bench workloads NAME > mine.toml`
+    /// Print this workload's file so that you can edit it: `ringlog bench workloads NAME > mine.toml`
     #[arg(value_name = "NAME")]
     pub name: Option<PathBuf>,
 }
@@ -81,7 +82,7 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<Knobs> {
             Ok(omb.knobs)
         }
         (Some(_), Some(driver)) => {
-            bail!(Usage::new(format!("driver {} needs a workload of OMB's (YAML)", driver.display())))
+            bail!(Usage::new(format!("driver {} requires an OpenMessaging Benchmark workload (YAML)", driver.display())))
         }
         (Some(path), None) => read(path),
     }
@@ -102,12 +103,12 @@ pub fn parse(text: &str) -> anyhow::Result<Knobs> {
     if let Some(key) = table.keys().find(|key| !known.contains(key)) {
         match nearest(key, known.iter().map(String::as_str)) {
             Some(near) => bail!("unknown key {key}; did you mean {near}?"),
-            None => bail!("unknown key {key}; `ringlog bench --help` lists the flags that are its keys"),
+            None => bail!("unknown key {key}; valid keys are the load flags in `ringlog bench --help`"),
         }
     }
     let paces: Vec<&str> = PACES.into_iter().filter(|key| table.contains_key(*key)).collect();
     if let [one, another, ..] = paces[..] {
-        bail!("{one} and {another} are two ways to say when records are sent; keep one");
+        bail!("{one} and {another} both set the send rate; keep one");
     }
     Ok(toml::from_str(text)?)
 }

@@ -114,7 +114,7 @@ impl Compared {
     pub fn words(&self) -> String {
         let (good, bad) = match self.unit.as_str() {
             "bytes" | "MB" => ("smaller", "larger"),
-            "s/GB" => ("cheaper", "dearer"),
+            "s/GB" => ("cheaper", "costlier"),
             "×" | "of 1" => ("better", "worse"),
             _ => ("faster", "slower"),
         };
@@ -122,7 +122,7 @@ impl Compared {
             Finding::Faster => good.to_string(),
             Finding::Slower => bad.to_string(),
             Finding::NoChange => match self.smallest_seen {
-                Some(seen) => format!("no change found (could have seen {})", units::percent(seen)),
+                Some(seen) => format!("no change found (detection limit {})", units::percent(seen)),
                 None => "no change found".to_string(),
             },
             Finding::TooFewPairs => format!("no verdict: {} of {PAIRS_MIN} pairs", self.comparison.pairs),

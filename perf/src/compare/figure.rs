@@ -66,7 +66,7 @@ pub static METRICS: LazyLock<Vec<(&'static str, Figure)>> = LazyLock::new(|| {
         ("fetch_p999", "fetch p99.9", "us", "fetch_us.p999"),
         ("cpu_per_gb", "broker CPU per GB", "s/GB", "broker.cpu_seconds"),
         ("resident", "resident memory", "bytes", "broker.rss_bytes_max"),
-        ("ready", "ready after", "ms", "broker.ready_ms"),
+        ("ready", "startup time", "ms", "broker.ready_ms"),
     ];
     let figure = |(name, label, unit, path): (_, &str, &str, &str)| {
         let per_gb = unit == "s/GB";

@@ -41,7 +41,7 @@ pub fn unlike(runs: &[&Run]) -> Vec<String> {
 /// That acknowledgements mean different things in these runs, if they do.
 pub fn unlike_durability(runs: &[&Run]) -> Option<String> {
     let labels = distinct(runs.iter().map(|run| run.document.durability.label.clone()));
-    (labels.len() > 1).then(|| format!("acknowledgements mean different things ({})", labels.join(" | ")))
+    (labels.len() > 1).then(|| format!("the durability modes differ ({})", labels.join(" | ")))
 }
 
 /// The load's settings by name, without the seed: another seed is another sample of the same load. So is the same share of a

@@ -1,21 +1,24 @@
-//! Two sets of runs held against each other, so that a statistician would sign it. [`versus`](crate::versus) compares its
-//! slots by the same figures, statistics, words and tables.
+//! Statistical comparison of two sets of runs, called *sides*. [`versus`](crate::versus) uses the same metrics,
+//! statistics and tables.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | [`stats`] | pairs of numbers → median ratio, 95 % interval, finding |
-//! | [`figure`] | the figures of a run that can be compared: place in its report, unit, which way it improves |
-//! | [`compared`] | one figure of two sides: what every comparison has in its document, and the words for it |
-//! | [`table`] | compared figures for a terminal and in Markdown |
-//! | [`runs`] | one side: a run folder or a folder of them, samples merged |
-//! | [`likeness`] | what must be equal, and in what the sides differ |
-//! | [`noise`] | the machine's A/A noise floor: measured, kept, chosen |
-//! | [`verdict`] | two sides → the document of a comparison |
-//! | [`text`] | that document for a terminal and in Markdown |
+//! | [`stats`] | Median ratio, 95 % confidence interval and finding for paired values |
+//! | `metric` | Comparable metrics: report path, unit and whether higher is better |
+//! | `metric_comparison` | The result for one metric |
+//! | [`table`] | Result tables for the terminal and Markdown |
+//! | [`runs`] | Loads one side's runs and merges their histograms |
+//! | `comparability` | Checks that runs are comparable and lists differing settings |
+//! | [`noise`] | Measures, stores and selects the noise floor (variation between identical runs) |
+//! | [`verdict`] | Builds `comparison.json` |
+//! | [`text`] | Renders a comparison for the terminal and as Markdown |
 //!
-//! Invariants: a run is one sample, never a request (requests of one run are not independent);
-//! figures are compared as ratios within a pair; histograms are merged, percentiles never averaged;
-//! nothing is dropped without being said; every draw is seeded, so that the same runs give the same words.
+//! Invariants:
+//! - Each run is one sample, because requests within a run are not independent.
+//! - Metrics are compared as ratios within a pair of runs.
+//! - Histograms are merged; percentiles are never averaged.
+//! - Every excluded run or pair is reported.
+//! - Resampling uses a fixed seed, so the same runs always give the same verdict.
 
 pub mod compared;
 pub mod figure;
@@ -50,13 +53,13 @@ pub struct Question {
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     /// The runs answer different questions.
-    #[error("these runs cannot be compared: {}; --force compares them all the same", .0.join("; "))]
+    #[error("these runs cannot be compared: {}; use --force to compare them anyway", .0.join("; "))]
     Unlike(Vec<String>),
     /// Data was lost or changed: speed does not matter.
-    #[error("run {} failed its data check: how fast it was does not matter; --force compares all the same", .0.join(", "))]
+    #[error("run {} failed its data check; use --force to compare it anyway", .0.join(", "))]
     Broken(Vec<String>),
     /// No such metric.
-    #[error("there is no metric `{name}`; there are {}", names().join(", "))]
+    #[error("unknown metric `{name}`; available metrics: {}", names().join(", "))]
     NoMetric {
         /// What was asked for.
         name: String,
@@ -91,7 +94,7 @@ pub fn answer(
     let warnings = if question.deliberate {
         likeness::unlike_durability(&all).into_iter().collect()
     } else {
-        unlike.iter().map(|why| format!("compared by force although {why}")).collect()
+        unlike.iter().map(|why| format!("compared with --force although {why}")).collect()
     };
     let first = &a.runs[0].document;
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
@@ -129,7 +132,7 @@ pub fn keep_noise(side: &Side, store: &Path, disturbed: bool) -> anyhow::Result<
     let entry = noise::measured(side, disturbed)?;
     let mut text = text::noise(&entry);
     let path = noise::keep(store, &side.runs[0].document.machine.hardware_id, entry)?;
-    text.push_str(&format!("kept in {}\n", path.display()));
+    text.push_str(&format!("saved to {}\n", path.display()));
     Ok(text)
 }
 

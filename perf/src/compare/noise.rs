@@ -116,7 +116,7 @@ pub struct Noise {
 #[derive(Debug, thiserror::Error)]
 pub enum NoiseError {
     /// Too few runs.
-    #[error("{} holds {runs} valid runs; a noise floor needs {} of one workload", path.display(), 2 * PAIRS_MIN)]
+    #[error("{} contains {runs} valid runs; a noise floor needs {} of one workload", path.display(), 2 * PAIRS_MIN)]
     TooFew {
         /// The folder.
         path: PathBuf,
@@ -159,13 +159,13 @@ pub fn read(store: &Path, hardware_id: &str) -> Result<Option<NoiseFile>, NoiseE
         Ok(metadata) => metadata.len(),
     };
     if bytes > FILE_BYTES_MAX {
-        return Err(NoiseError::NotNoise { path, reason: format!("{bytes} bytes are too many") });
+        return Err(NoiseError::NotNoise { path, reason: format!("the file is too large ({bytes} bytes)") });
     }
     let text = fs::read(&path).map_err(|source| NoiseError::File { path: path.clone(), source })?;
     let file: NoiseFile = serde_json::from_slice(&text)
         .map_err(|e| NoiseError::NotNoise { path: path.clone(), reason: e.to_string() })?;
     if file.schema_version != NOISE_SCHEMA_VERSION {
-        return Err(NoiseError::NotNoise { path, reason: format!("schema version {}", file.schema_version) });
+        return Err(NoiseError::NotNoise { path, reason: format!("unsupported schema version {}", file.schema_version) });
     }
     Ok(Some(file))
 }
@@ -205,23 +205,23 @@ pub fn chosen(file: Option<&NoiseFile>, document: &Document) -> Noise {
     let (workload, durability) = (&document.workload, &document.durability.label);
     let Some(file) = file.filter(|file| !file.entries.is_empty()) else {
         return Noise {
-            source: "none is stored for this machine (ringlog bench noise)".to_string(),
+            source: "not measured on this machine (run `ringlog bench noise`)".to_string(),
             ..Noise::default()
         };
     };
     if let Some(own) = file.entries.iter().find(|e| e.workload == *workload && e.durability == *durability) {
         let disturbed = match own.disturbed {
             0 => String::new(),
-            n => format!(", {n} of them disturbed by the machine's host"),
+            n => format!(", {n} of them with high CPU steal time"),
         };
-        let source = format!("{} equal runs of this workload{disturbed}", own.runs);
+        let source = format!("{} identical runs of this workload{disturbed}", own.runs);
         return Noise { source, floors: own.floors.clone() };
     }
     let shape = Shape::of(document);
     let alike: Vec<&NoiseEntry> = file.entries.iter().filter(|entry| entry.shape == shape).collect();
     let (like, entries) = match alike.len() {
-        0 => (format!("none {}, ", shape.word()), file.entries.iter().collect()),
-        _ => (format!("{}, ", shape.word()), alike),
+        0 => (format!("none {}", shape.word()), file.entries.iter().collect()),
+        _ => (format!("{}", shape.word()), alike),
     };
     let mut floors: BTreeMap<String, f64> = BTreeMap::new();
     for (metric, share) in entries.iter().flat_map(|entry| &entry.floors) {
@@ -230,7 +230,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &Document) -> Noise {
     }
     let names: Vec<&str> = entries.iter().map(|entry| entry.workload.as_str()).collect();
     Noise {
-        source: format!("equal runs of other workloads, {like}the largest of {}", names.join(", ")),
+        source: format!("borrowed from other workloads ({like}): the largest of {}", names.join(", ")),
         floors,
     }
 }

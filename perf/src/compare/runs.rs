@@ -42,13 +42,13 @@ pub enum SideError {
         source: io::Error,
     },
     /// Neither a run nor a folder of runs.
-    #[error("{} holds no run: neither a report.json nor folders that have one", path.display())]
+    #[error("{} contains no run: no report.json was found in it or its subdirectories", path.display())]
     NoRun {
         /// The folder.
         path: PathBuf,
     },
     /// More than [`RUNS_MAX`].
-    #[error("{} holds {found} runs; at most {RUNS_MAX} are read", path.display())]
+    #[error("{} contains {found} runs; the limit is {RUNS_MAX}", path.display())]
     TooMany {
         /// The folder.
         path: PathBuf,

@@ -18,9 +18,9 @@ pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
     let (table, narrow) = table(document).text(screen.width);
     let mut out = head(document);
     out.push_str(&table);
-    out.push_str(" * declared up front: these decide. The others are exploratory.\n");
+    out.push_str(" * Primary metrics determine the verdict. The others are informational.\n");
     if narrow {
-        out.push_str(" A wider terminal, --markdown and --html show intervals and noise as well.\n");
+        out.push_str(" Use a wider terminal, --markdown or --html to see intervals and noise.\n");
     }
     out.push('\n');
     merged(&mut out, document);
@@ -44,8 +44,8 @@ fn table(document: &ComparisonDocument) -> Table<'_> {
 /// A noise floor for a terminal.
 pub fn noise(entry: &NoiseEntry) -> String {
     let mut out = format!(
-        "{} · {} · {} runs, {} pairs of neighbours\n\
-         a comparison of five pairs of equal runs stays within, 95 times of 100:\n",
+        "{} · {} · {} runs, {} consecutive pairs\n95 % of five-pair comparisons of identical runs differ \
+         by less than:\n",
         entry.workload, entry.durability, entry.runs, entry.pairs
     );
     for (name, metric) in METRICS.iter() {
@@ -104,7 +104,7 @@ fn pairs_words(document: &ComparisonDocument) -> String {
     let order = if document.interleaved {
         "interleaved"
     } else {
-        "NOT interleaved: a drift of the machine counts as a difference"
+        "NOT interleaved: drift in machine performance may appear as a difference"
     };
     format!("{pairs} pair{}, {order}", if pairs == 1 { "" } else { "s" })
 }
@@ -127,7 +127,7 @@ pub fn verdict(document: &ComparisonDocument) -> String {
         });
     }
     if parts.is_empty() {
-        parts.push("no verdict: neither side measured what was asked for".to_string());
+        parts.push("no verdict: the requested metrics were not measured".to_string());
     }
     parts.join(" · ")
 }

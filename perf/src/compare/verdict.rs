@@ -157,7 +157,7 @@ fn warnings(a: &Side, b: &Side, metrics: &[Compared], choices: &Choices) -> Vec<
         let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
         let alone =
             if many - few == 1 { "1 run has".to_string() } else { format!("{} runs have", many - few) };
-        out.push(format!("{alone} no partner: left out of the pairs"));
+        out.push(format!("{alone} no partner on the other side: excluded from the pairs"));
     }
     for run in a.runs.iter().chain(&b.runs) {
         let document = &run.document;
@@ -172,15 +172,15 @@ fn warnings(a: &Side, b: &Side, metrics: &[Compared], choices: &Choices) -> Vec<
                 )
             }
         };
-        out.push(format!("run {} {why}; it is kept", document.run_id));
+        out.push(format!("run {} {why}; it is still included", document.run_id));
     }
     let pairs = a.runs.len().min(b.runs.len());
     for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
         let missing = pairs - row.comparison.pairs;
-        out.push(format!("{}: {missing} of {pairs} pairs lack the figure or the samples for it", row.label));
+        out.push(format!("{}: {missing} of {pairs} pairs lack this metric or have too few samples", row.label));
     }
     for name in choices.primary.iter().filter(|name| metrics.iter().all(|row| row.metric != **name)) {
-        out.push(format!("{name} was measured by neither or only one side"));
+        out.push(format!("{name} was not measured on both sides"));
     }
     out
 }

@@ -1,26 +1,27 @@
-//! The floors: what plain system calls can do on this disk, loopback and processor. No broker code
-//! is in here, so that a figure of the broker can be set beside what bounds it.
+//! Measures *floors*: the limits of the disk, loopback network and CPU, using plain system calls and no broker code.
+//! Reports compare the broker's results with these limits.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `spec` | which floors there are, and which matter for a given load |
-//! | `session` | scratch space, passes over the floors, merged into rows |
-//! | `budget` | how long one floor may take and how much it may write |
-//! | `sample` | what one pass of one floor measured |
-//! | `scratch` | the files, planned before and removed after |
-//! | `aligned` | memory that direct I/O accepts |
-//! | `cores` | who runs where |
-//! | `disk` | direct writes, reads, overwrite + flush |
-//! | `network` | round trip and stream over loopback |
-//! | `processor` | CRC-32C, copy and AES-GCM |
-//! | `echo` | durable echo: receive, write, flush, reply; the least that any durable broker must do |
-//! | `share` | our figures beside the floors that bound them |
-//! | `table` | the terminal's view |
+//! | `spec` | Defines the tests and selects those relevant to a load |
+//! | `session` | Runs the tests in passes and merges the results |
+//! | `budget` | Time and byte limits for each test |
+//! | `sample` | The result of one pass of one test |
+//! | `scratch` | Temporary files and their cleanup |
+//! | `aligned` | Aligned buffers for direct I/O |
+//! | `cores` | CPU assignment for server and client |
+//! | `disk` | Direct writes, direct reads and flushes |
+//! | `network` | TCP round trips and streaming over loopback |
+//! | `processor` | CRC-32C, memory copy and AES-GCM |
+//! | `echo` | A minimal durable server: receive, write, flush, reply |
+//! | `ratios` | Compares a run's metrics with the relevant floors |
+//! | `table` | Terminal output |
 //!
-//! Invariants: what stands for the broker runs on the broker's core and what stands for the generator
-//! on the generator's; every floor ends by time and by bytes, whichever comes first; what is flushed
-//! lies in a file that was written before, so that no flush pays for allocation; histograms of
-//! several passes are merged, never averaged.
+//! Invariants:
+//! - The server side runs on the broker's core and the client side on the load generator's.
+//! - Each test ends at its time limit or its byte limit, whichever comes first.
+//! - Flush tests use pre-written files, so their results exclude block allocation.
+//! - Histograms from several passes are merged, never averaged.
 
 mod aligned;
 mod budget;

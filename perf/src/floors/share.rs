@@ -82,7 +82,7 @@ fn depth_one(ours: &Percentiles, floors: &Floors, found: &mut Vec<Share>) {
         let mut parts = Vec::new();
         for trip in ["round_trip_spin", "round_trip_server_sleeps"] {
             if let (Some(flush), Some(row)) = (floors.row(FLUSH), floors.row(trip)) {
-                let label = format!("{} and {}, added up", flush.label, row.label);
+                let label = format!("{} plus {}", flush.label, row.label);
                 parts.push((label, vec![FLUSH.to_string(), trip.to_string()], flush.value + row.value));
             }
         }

@@ -78,9 +78,9 @@ fn size(bytes: usize) -> String {
 
 fn write(space: Space, block: usize, depth: usize) -> Spec {
     let state = match space {
-        Space::Extending => "fresh file, extending it",
+        Space::Extending => "appending to a new file",
         Space::Allocated => "allocated file, never written",
-        Space::Recycled => "recycled file, written before",
+        Space::Recycled => "recycled file, pre-written",
     };
     Spec::new(
         format!("write_{}_{}_d{depth}", space.word(), short(block)),
@@ -125,7 +125,7 @@ fn round_trip(server: Wait, client: Wait) -> Spec {
         format!("round_trip_{word}"),
         FloorGroup::Network,
         FloorUnit::P50Us,
-        format!("TCP round trip, 1 KiB there, 64 B back, {label}"),
+        format!("TCP round trip, 1 KiB request, 64 B reply, {label}"),
         Kind::RoundTrip { server, client },
     )
 }
@@ -139,7 +139,7 @@ fn stream(direction: Direction, block: usize) -> Spec {
         format!("stream_{word}_{}", short(block)),
         FloorGroup::Network,
         FloorUnit::MbPerS,
-        format!("TCP stream {label}, {} a call", size(block)),
+        format!("TCP stream {label}, {} per call", size(block)),
         Kind::Stream { direction, block },
     )
 }
@@ -173,7 +173,7 @@ fn echo(record: usize, pace: EchoPace) -> Spec {
             ("echo_rate".to_string(), FloorUnit::P50Us, format!("open loop, {rate} records/s"))
         }
         EchoPace::Saturated => {
-            (format!("echo_saturated_{record}"), FloorUnit::MbPerS, "saturated, groups to 1 MiB".to_string())
+            (format!("echo_saturated_{record}"), FloorUnit::MbPerS, "saturated, up to 1 MiB per flush".to_string())
         }
     };
     Spec::new(

@@ -42,7 +42,7 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The broker is there, but TLS or the login failed: trying again does not help.
-    #[error("cannot get in at {address}: {reason}")]
+    #[error("cannot establish a session with {address}: {reason}")]
     Access {
         /// Where.
         address: String,
@@ -50,7 +50,7 @@ pub enum ClientError {
         reason: String,
     },
     /// The connection ended, or nothing came within [`CALL_TIMEOUT`].
-    #[error("{address} did not answer {api:?}: {source}")]
+    #[error("no {api:?} response from {address}: {source}")]
     Io {
         /// Who.
         address: String,
@@ -60,7 +60,7 @@ pub enum ClientError {
         source: io::Error,
     },
     /// The answer is not what the protocol says.
-    #[error("{address} answered {api:?} with bytes that cannot be read: {source}")]
+    #[error("cannot decode the {api:?} response from {address}: {source}")]
     Decode {
         /// Who.
         address: String,
@@ -70,7 +70,7 @@ pub enum ClientError {
         source: DecodeError,
     },
     /// Both sides speak the API, but no common version of it.
-    #[error("{address} speaks no version of {api:?} that this build speaks")]
+    #[error("{address} and this client have no {api:?} version in common")]
     NoCommonVersion {
         /// Who.
         address: String,
@@ -134,7 +134,7 @@ pub struct Client {
 /// # Errors
 /// What the last address said.
 pub(crate) fn connect(address: &str, patience: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
     for at in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&at, patience) {
             Ok(stream) => return Ok(stream),
@@ -157,7 +157,8 @@ pub(super) fn open(address: &str, access: &Access) -> Result<Stream, ClientError
         // A broker that is stopping does the same, so this is worth another try.
         None if is_hang_up(&error) => fail(io::Error::new(
             error.kind(),
-            "it hung up in the TLS handshake; does this port speak plain text?",
+            "the broker closed the connection during the TLS handshake; check whether this is a \
+             plaintext listener",
         )),
         None => fail(error),
     })
@@ -216,7 +217,7 @@ impl Client {
             address: "no address".to_string(),
             source: io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "no broker was named; use --brokers HOST:PORT",
+                "no broker was specified; use --brokers HOST:PORT",
             ),
         }))
     }
@@ -259,8 +260,8 @@ impl Client {
         }
         if is_hang_up(&source) && api == ApiKey::ApiVersions {
             let guess = match self.access.tls {
-                None => format!("it hung up; if this port speaks TLS, {USE_TLS}"),
-                Some(_) => "it hung up; does it want a client certificate that it trusts?".to_owned(),
+                None => format!("the broker closed the connection; if this listener uses TLS, {USE_TLS}"),
+                Some(_) => "the broker closed the connection; it may require a trusted client certificate".to_owned(),
             };
             source = io::Error::new(source.kind(), guess);
         } else if is_hang_up(&source)
@@ -270,7 +271,8 @@ impl Client {
             && let Some(mechanisms) = self.mechanisms()
         {
             let reason = format!(
-                "it wants a login by {mechanisms}; use --command-config FILE, or -X sasl.mechanism, -X user and -X pass"
+                "the broker requires SASL authentication with {mechanisms}; use --command-config FILE, \
+                 or -X sasl.mechanism, -X user and -X pass"
             );
             return ClientError::Access { address, reason };
         }
@@ -392,14 +394,14 @@ fn exchange(stream: &mut Stream, frame: &[u8], correlation_id: i32, inbox: &mut 
     let mut size = [0; 4];
     stream.read_exact(&mut size)?;
     if size.starts_with(&TLS_ALERT) {
-        return Err(invalid(&format!("this port speaks TLS; {USE_TLS}")));
+        return Err(invalid(&format!("this listener uses TLS; {USE_TLS}")));
     }
     let size =
         usize::try_from(i32::from_be_bytes(size)).ok().filter(|n| (4..=RESPONSE_BYTES_MAX).contains(n));
-    inbox.resize(size.ok_or_else(|| invalid("a frame of an impossible size"))?, 0);
+    inbox.resize(size.ok_or_else(|| invalid("invalid response size"))?, 0);
     stream.read_exact(inbox)?;
     if !inbox.starts_with(&correlation_id.to_be_bytes()) {
-        return Err(invalid("the answer to another request"));
+        return Err(invalid("the response has the wrong correlation ID"));
     }
     Ok(())
 }

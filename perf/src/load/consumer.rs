@@ -240,7 +240,7 @@ impl Consumer {
             while let Some(frame) = link.socket.frame()? {
                 let now_ns = super::clock::now_ns();
                 let asked_ns =
-                    link.asked_ns.take().ok_or(LoadError::Unexpected { what: "an answer to nothing" })?;
+                    link.asked_ns.take().ok_or(LoadError::Unexpected { what: "a response without a pending request" })?;
                 if link.asks_starts {
                     let found = take_starts(run, frame, link.correlation_id)?;
                     link.socket.drop_frame();
@@ -300,7 +300,7 @@ fn move_on(link: &mut Link, found: &[(i32, i64)], run: &Run, checker: &mut Check
     for lost in std::mem::take(&mut link.adrift) {
         let start = found.iter().find(|(partition, _)| *partition == lost).map(|(_, offset)| *offset);
         let start = start
-            .ok_or(LoadError::Unexpected { what: "an answer for other partitions than were asked for" })?;
+            .ok_or(LoadError::Unexpected { what: "a ListOffsets response without the requested partition" })?;
         let at = link.partitions.iter().position(|p| p.partition == lost).expect("it was asked for");
         let partition = &mut link.partitions[at];
         if start >= partition.fetch_offset {
@@ -344,7 +344,7 @@ fn take_starts(run: &Run, frame: &[u8], correlation_id: i32) -> Result<Vec<(i32,
     let mut reader = Reader::new(frame);
     let header = ResponseHeader::decode(ApiKey::ListOffsets, version, &mut reader)?;
     if header.correlation_id != correlation_id {
-        return Err(LoadError::Unexpected { what: "an answer out of order" });
+        return Err(LoadError::Unexpected { what: "a ListOffsets response out of order" });
     }
     let response = list_offsets::Response::decode(version, &mut reader)?;
     let mut found = Vec::new();
@@ -409,7 +409,7 @@ impl Taking<'_> {
         let mut reader = Reader::new(frame);
         let header = ResponseHeader::decode(ApiKey::Fetch, self.run.fetch_version, &mut reader)?;
         if header.correlation_id != correlation_id {
-            return Err(LoadError::Unexpected { what: "a fetch answer out of order" });
+            return Err(LoadError::Unexpected { what: "a Fetch response out of order" });
         }
         let response = fetch::Response::decode(self.run.fetch_version, &mut reader)?;
         if response.error_code.is_err() {
@@ -423,7 +423,7 @@ impl Taking<'_> {
                 let found = (at..partitions.len())
                     .chain(0..at)
                     .find(|i| partitions[*i].partition == answered.partition_index);
-                at = found.ok_or(LoadError::Unexpected { what: "a partition that was not asked for" })?;
+                at = found.ok_or(LoadError::Unexpected { what: "a partition that was not requested" })?;
                 if answered.error_code == ErrorCode::OffsetOutOfRange {
                     self.adrift.push(answered.partition_index);
                 } else if answered.error_code.is_retriable() && self.run.leaders.are_several() {

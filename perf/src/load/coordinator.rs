@@ -149,7 +149,7 @@ fn find(id: &str, brokers: &[String], access: &Access) -> Result<Client, ClientE
 fn granted(what: &str, id: &str, code: ErrorCode) -> Result<(), ClientError> {
     if code.is_err() {
         return Err(ClientError::Refused {
-            what: format!("{what} transactional id {id}"),
+            what: format!("cannot {what} transactional id {id}"),
             code,
             detail: None,
         });

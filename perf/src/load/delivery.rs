@@ -275,7 +275,7 @@ impl Delivery {
                     link.free_ns = now_ns;
                 }
                 let sent = link.inflight.pop_front().filter(|i| i.correlation_id == answer.correlation_id);
-                let mut sent = sent.ok_or(LoadError::Unexpected { what: "an answer out of order" })?;
+                let mut sent = sent.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
                 if answer.error.is_err() {
                     // The one before it was refused and waits.
                     let early = answer.error == ErrorCode::OutOfOrderSequenceNumber
@@ -408,7 +408,7 @@ fn answer(run: &Run, frame: &[u8]) -> Result<Answer, LoadError> {
     let response = produce::Response::decode(version, &mut reader)?;
     let partition = response.responses.iter().next().and_then(|t| t.partition_responses.iter().next());
     let partition =
-        partition.ok_or(LoadError::Unexpected { what: "a produce answer without a partition" })?;
+        partition.ok_or(LoadError::Unexpected { what: "a Produce response without a partition" })?;
     Ok(Answer {
         correlation_id: header.correlation_id,
         error: partition.error_code,

@@ -146,7 +146,7 @@ impl<'a> Drive<'a> {
         watch: &'a mut dyn FnMut(&Progress),
     ) -> Result<Drive<'a>, LoadError> {
         if view.leaders.len() != plan.partitions {
-            return Err(LoadError::Unexpected { what: "a topic with another number of partitions" });
+            return Err(LoadError::Unexpected { what: "topic metadata with an unexpected partition count" });
         }
         let version = |api| client.versions().of(api).ok_or(LoadError::NoVersion { api });
         let mut random = Random::new(plan.seed);

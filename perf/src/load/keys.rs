@@ -14,12 +14,12 @@ const EXPONENT: f64 = 0.99;
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum KeySpread {
-    /// Each as often as any other, at random.
+    /// Choose keys at random with equal probability.
     #[default]
     Uniform,
-    /// One after the other.
+    /// Cycle through the keys in order.
     RoundRobin,
-    /// Few are hot: key number n comes n^0.99 times more rarely than the first.
+    /// A few hot keys: the frequency of key n is proportional to 1 / n^0.99.
     Zipf,
 }
 

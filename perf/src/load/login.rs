@@ -27,15 +27,15 @@ const LIFETIME_SHARE: f64 = 0.7;
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum LoginError {
-    #[error("it has no mechanism {asked}, but {offered}; choose with -X sasl.mechanism=NAME")]
+    #[error("the broker does not offer SASL mechanism {asked}, only {offered}; choose one with -X sasl.mechanism=NAME")]
     Mechanism { asked: &'static str, offered: String },
-    #[error("this port takes no login; use -X security.protocol=PLAINTEXT or SSL")]
+    #[error("this listener does not use SASL; use -X security.protocol=PLAINTEXT or SSL")]
     NotWanted,
-    #[error("the login by {mechanism} was refused: {reason}")]
+    #[error("{mechanism} authentication failed: {reason}")]
     Refused { mechanism: &'static str, reason: String },
-    #[error("the login failed: {0}")]
+    #[error("SASL authentication failed: {0}")]
     Exchange(#[from] sasl::LoginError),
-    #[error("an answer to the login cannot be read: {0}")]
+    #[error("cannot decode the SASL response: {0}")]
     Decode(#[from] DecodeError),
     #[error("cannot read the token in {}: {source}", path.display())]
     TokenFile { path: PathBuf, source: std::io::Error },

@@ -1,40 +1,40 @@
-//! The load generator: a Kafka client on one thread, which knows nothing of our broker.
+//! The load generator: a single-threaded Kafka client that works with any broker.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `plan` | what is to be sent: rate, sizes, clients, time |
-//! | `schedule` | when each record is due: fixed or Poisson arrivals, steps and bursts, from a seed |
-//! | `keys` | how often each key comes |
-//! | `stamp` | the 24 bytes in each value by which a record is recognised |
-//! | `image` | a record batch that is laid out once and patched for each use |
-//! | `interval` | what is measured: counts and latencies, by clock and stretch of time |
-//! | `recorder` | collects them, second by second; histograms are merged, never averaged |
-//! | `check` | lost, duplicate, reordered, corrupt |
-//! | `access` | how a client gets in: what it encrypts with, who it is |
-//! | `stream` | the bytes of a connection, in plain text or by TLS |
-//! | `login` | SASL as frames: the first login, and the next before it runs out |
-//! | `client` | blocking calls before and after the load: metadata, topics, offsets |
-//! | `socket` | one non-blocking connection: frames in, frames out |
-//! | `delay` | a longer way to the broker: half a round trip in each direction |
-//! | `cpus` | which there are, and who runs where |
-//! | `touch` | the first record of each partition, before anything else |
-//! | `producer`, `consumer` | the two sides of the load, driven by the loop |
-//! | `delivery`, `waiting` | a producer's batches on their way, and those that wait for a leader |
-//! | `transaction`, `coordinator` | a producer's transactions, and its way to who commits them |
-//! | `leaders`, `failover` | who leads each partition, and what happens when that changes under load |
-//! | `drive` | the loop: one thread, busy, all sockets |
-//! | `prepare` | what precedes the load: first records, preload, the maximum of which a share is asked |
-//! | `outcome` | what a run is doing, and what came of it |
-//! | `null` | a broker that keeps nothing: the generator's own ceiling |
-//! | `warm` | when a broker is warm: two successive windows agree |
+//! | `plan` | Validated run settings: rate, sizes, clients and duration |
+//! | `schedule` | Seeded send times: fixed or Poisson arrivals, steps and bursts |
+//! | `keys`, `random` | Key distributions and the seeded random source |
+//! | `stamp` | The 24-byte prefix that identifies each record value |
+//! | `batch_template` | A record batch that is encoded once and patched for each send |
+//! | `clock`, `interval`, `recorder` | Time source, and counts and latency histograms per interval |
+//! | `check` | Detects lost, duplicate, reordered and corrupt records |
+//! | `access` | A client's TLS configuration and credentials |
+//! | `stream` | Plaintext or TLS byte stream |
+//! | `login` | SASL authentication and re-authentication |
+//! | `client`, `setup` | Blocking requests for metadata, topics and offsets |
+//! | `socket`, `poll` | Non-blocking framed connections and epoll |
+//! | `delay` | Simulated network latency |
+//! | `cpus` | CPU discovery and pinning |
+//! | `first_write` | Writes one record to each partition before the run |
+//! | `producer`, `consumer` | The clients that the event loop drives |
+//! | `delivery`, `waiting` | Batches that are in flight or waiting for a leader |
+//! | `transaction`, `coordinator` | Transactions and the connection to the transaction coordinator |
+//! | `leaders`, `failover` | Tracks partition leaders and handles leader changes |
+//! | `event_loop` | Busy-polls all sockets on one thread |
+//! | `run` | State shared by a run's producers and consumers |
+//! | `prepare` | First writes, preloading and measuring the maximum rate |
+//! | `outcome` | Progress and results |
+//! | `null` | An in-memory broker for measuring the generator's own limit |
+//! | `warm` | Ends the warm-up when two consecutive windows give similar results |
 //!
 //! Invariants:
-//! - **Planned time is arithmetic.** A record is due when the schedule says so, whatever the broker does; a stalled
-//!   broker makes records late, never fewer. Response time counts from the planned time, service time from the actual send.
-//! - **Late is ours, slow is theirs.** A send counts as late only if the connection was free to take it.
-//! - **Memory is bounded** by connections × depth × batch: what is due but cannot be sent yet exists only in the schedule.
-//!   While a partition has no leader, 128 MiB of full batches wait besides.
-//! - All clocks are CLOCK_MONOTONIC nanoseconds of this machine, so that two processes on it agree.
+//! - **The schedule is independent of the broker.** A stalled broker delays records but does not reduce their number.
+//!   Response time starts at the scheduled send; service time starts at the actual send.
+//! - **Late sends measure the generator.** A send counts as late only if the connection could have accepted it.
+//! - **Memory is bounded** by connections × depth × batch size, because overdue records exist only in the schedule.
+//!   While a partition has no leader, up to 128 MiB of full batches are also queued.
+//! - All times are CLOCK_MONOTONIC nanoseconds, so they are comparable between processes on one machine.
 
 pub mod access;
 pub mod check;
@@ -91,22 +91,22 @@ pub enum LoadError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A connection under load ended.
-    #[error("a connection under load ended: {0}")]
+    #[error("a connection failed during the run: {0}")]
     Socket(#[from] SocketError),
     /// The system refused something else.
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// An answer that cannot be read.
-    #[error("an answer cannot be read: {0}")]
+    #[error("cannot decode a response: {0}")]
     Decode(#[from] DecodeError),
     /// A fetch was refused.
-    #[error("a fetch was refused: {}", code.name())]
+    #[error("a fetch failed: {}", code.name())]
     Fetch {
         /// Why.
         code: ErrorCode,
     },
     /// A request of a transaction was refused for good.
-    #[error("a transaction was refused: {}", code.name())]
+    #[error("a transaction failed: {}", code.name())]
     Transaction {
         /// Why.
         code: ErrorCode,
@@ -115,13 +115,13 @@ pub enum LoadError {
     #[error("the broker did not commit the last transactions in time")]
     Uncommitted,
     /// No common version.
-    #[error("the broker speaks no version of {api:?} that this build speaks")]
+    #[error("the broker and this client have no {api:?} version in common")]
     NoVersion {
         /// The API.
         api: ApiKey,
     },
     /// Nothing was answered while the set was written that is to be read.
-    #[error("the broker stopped answering before the load began")]
+    #[error("the broker stopped responding before the load began")]
     Silent,
     /// An answer that fits no question.
     #[error("the broker sent {what}")]

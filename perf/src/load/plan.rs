@@ -42,14 +42,14 @@ pub enum TransactionSize {
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// Produce and consume at once.
+    /// Produce and consume concurrently.
     #[default]
     Both,
-    /// Produce only; what was sent is read back after the window.
+    /// Produce only, then read the records back to verify them.
     Produce,
-    /// Read a small, freshly written set again and again: what the broker holds in memory.
+    /// Repeatedly read a small, recently written data set from the broker's memory.
     FetchHot,
-    /// Read a set larger than the broker's memory from its start: what the disk gives.
+    /// Read a data set larger than the broker's memory from disk.
     FetchCold,
 }
 
@@ -148,9 +148,9 @@ impl Pace {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Promise {
-    /// The records survive a power cut.
+    /// Flush before acknowledging, so that records survive a power loss.
     Durable,
-    /// They survive the broker's end: Kafka's default.
+    /// Flush later, as Kafka does by default; records survive a broker crash but not a power loss.
     Relaxed,
 }
 
@@ -180,10 +180,10 @@ impl std::fmt::Display for Promise {
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum StartAt {
-    /// Behind what was written before the load.
+    /// After the preloaded records.
     #[default]
     End,
-    /// At the start of the log: a preload is a backlog that they drain.
+    /// At the start of the log, so that the preloaded records form a backlog.
     Start,
 }
 
@@ -330,38 +330,39 @@ pub enum Expiry {
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum PlanError {
     #[error(
-        "record size {got} is below {STAMP_BYTES} bytes, which each value needs to be checked; use --record-size {STAMP_BYTES} or more"
+        "record size {got} is below {STAMP_BYTES} bytes, the minimum for the data check; use \
+         --record-size {STAMP_BYTES} or more"
     )]
     RecordTooSmall { got: usize },
-    #[error("record sizes {min}..{max} run backwards; write the smaller first")]
+    #[error("invalid record size range {min}..{max}; write the smaller size first")]
     SizesBackwards { min: usize, max: usize },
     #[error("{name} must be between {min} and {max}, not {got}")]
     OutOfRange { name: &'static str, got: usize, min: usize, max: usize },
     #[error("the rate must be a positive number of records per second, not {0}")]
     Rate(f64),
     #[error(
-        "the warm-up rule needs a window of at least a millisecond and a tolerance between 0 and 1; use --warmup-window and --warmup-tolerance"
+        "--warmup-window must be at least 1 ms and --warmup-tolerance between 0 and 1"
     )]
     WarmRule,
-    #[error("a share of the maximum must be above 0 % and at most 100 %, not {} %", .0 * 100.0)]
+    #[error("the fraction of the maximum rate must be above 0 % and at most 100 %, not {} %", .0 * 100.0)]
     Share(f64),
     #[error(
-        "a rate plan begins with a rate above 0, which is also the warm-up's, and each of its times is above 0"
+        "in a rate plan, every duration and the first rate (also used for the warm-up) must be above 0"
     )]
     Stages,
     #[error(
-        "a rate plan, records per batch and key distributions need planned times; give a rate with --rate"
+        "--rate-plan, --batch-records and --key-spread require an open loop; give a rate with --rate"
     )]
     NeedsRate,
-    #[error("catch-up readers read the preload beside producers; use --mode both and --preload")]
+    #[error("--catch-up reads preloaded records while producers run; use --mode both and --preload")]
     CatchUp,
-    #[error("what is written before the load needs answers that say where it ends; use --acks 1 or all")]
+    #[error("writing records before the run requires acknowledgements to learn their offsets; use --acks 1 or all")]
     PreparedWithoutAcks,
-    #[error("a preload in mode produce would never be read; use --mode both")]
+    #[error("preloaded records are not consumed in --mode produce; use --mode both")]
     PreloadUnread,
-    #[error("a round trip may take {} s at most; use a shorter --rtt", RTT_MAX.as_secs())]
+    #[error("--rtt must be at most {} s", RTT_MAX.as_secs())]
     Rtt,
-    #[error("the measured window must be at least one millisecond; use --duration")]
+    #[error("--duration must be at least 1 ms")]
     NoWindow,
     #[error("idempotent producers need acks=all; drop --idempotence or use --acks all")]
     IdempotenceNeedsAll,
@@ -371,9 +372,9 @@ pub enum PlanError {
         "transactions need idempotent producers: --acks all, --depth 5 or less, and no --idempotence false"
     )]
     TransactionNeedsIdempotence,
-    #[error("a transaction has at least one record or 1 ms, and at most {} s; change --transactional", TRANSACTION_TIME_MAX.as_secs())]
+    #[error("--transactional must be at least 1 record, or a time from 1 ms to {} s", TRANSACTION_TIME_MAX.as_secs())]
     TransactionSize,
-    #[error("a closed loop needs an answer to wait for; use --acks 1 or all, or give a rate with --rate")]
+    #[error("a closed loop needs acknowledgements; use --acks 1 or all, or give a rate with --rate")]
     ClosedWithoutAcks,
 }
 
@@ -403,7 +404,7 @@ impl Plan {
         range("--groups", self.groups, 1, CLIENTS_MAX)?;
         range("--groups times --consumers", self.groups * self.consumers, 0, CLIENTS_MAX)?;
         range("--catch-up", self.catch_up, 0, CLIENTS_MAX)?;
-        range("streams times --groups", self.partitions * self.producers * self.groups, 1, STREAMS_MAX)?;
+        range("--partitions times --producers times --groups", self.partitions * self.producers * self.groups, 1, STREAMS_MAX)?;
         range("--batch-records", self.batch_records as usize, 1, 1 << 20)?;
         range("--keys", self.keys as usize, 0, self.key_spread.keys_max())?;
         self.check_pace()?;

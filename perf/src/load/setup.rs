@@ -67,7 +67,7 @@ pub fn create_topic(
         create_topics::Request { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
     let answer: create_topics::Response<'_> = client.call(&request)?;
     let of = answer.topics.into_iter().next();
-    of.map_or(Ok(()), |t| done(format!("create topic {name}"), t.error_code, t.error_message))
+    of.map_or(Ok(()), |t| done(format!("cannot create topic {name}"), t.error_code, t.error_message))
 }
 
 /// Creates a topic of any size: one of very many partitions begins with as many as one request may ask for and grows.
@@ -101,7 +101,7 @@ fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), ClientE
     let answer: create_partitions::Response<'_> = client.call(&request)?;
     let of = answer.results.into_iter().next();
     of.map_or(Ok(()), |t| {
-        done(format!("give topic {name} {count} partitions"), t.error_code, t.error_message)
+        done(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
     })
 }
 
@@ -116,7 +116,7 @@ pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> 
     }
     let answer: delete_topics::Response<'_> = client.call(&request)?;
     let of = answer.responses.into_iter().next();
-    of.map_or(Ok(()), |t| done(format!("delete topic {name}"), t.error_code, t.error_message))
+    of.map_or(Ok(()), |t| done(format!("cannot delete topic {name}"), t.error_code, t.error_message))
 }
 
 /// Mentions a topic to the broker as a producer does: it may create it.
@@ -152,7 +152,7 @@ pub(super) fn look_at_topic(client: &mut Client, name: &str) -> Result<TopicView
     let Some(topic) = answer.topics.into_iter().next() else { return Ok(view) };
     let unknown = topic.error_code == ErrorCode::UnknownTopicOrPartition;
     if unknown || (topic.error_code.is_err() && !topic.error_code.is_retriable()) {
-        return Err(refused(format!("describe topic {name}"), topic.error_code, None::<String>));
+        return Err(refused(format!("cannot describe topic {name}"), topic.error_code, None::<String>));
     }
     if topic.error_code.is_err() {
         return Ok(view);
@@ -179,7 +179,7 @@ pub fn await_topic(
             Err(e) => return Err(e),
         }
         if Instant::now() > deadline {
-            let what = format!("topic {name} got no leaders within {LEADERS_TIMEOUT:?}");
+            let what = format!("topic {name} still has partitions without a leader after {LEADERS_TIMEOUT:?}");
             return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
         }
         std::thread::sleep(LEADERS_POLL);
@@ -197,7 +197,7 @@ pub fn producer_identity(client: &mut Client) -> Result<(i64, i16), ClientError>
         let answer: init_producer_id::Response = client.call(&request)?;
         // A broker of Kafka that has just started has to get its first ids from the controller.
         if !answer.error_code.is_retriable() || Instant::now() > deadline {
-            done("ask for a producer id".to_string(), answer.error_code, None::<String>)?;
+            done("cannot get a producer id".to_string(), answer.error_code, None::<String>)?;
             return Ok((answer.producer_id, answer.producer_epoch));
         }
         std::thread::sleep(LEADERS_POLL);
@@ -223,7 +223,7 @@ pub fn topic_configs(
     let answer: describe_configs::Response<'_> = client.call(&request)?;
     let mut found = HashMap::new();
     for result in answer.results {
-        done(format!("describe configs of {topic}"), result.error_code, result.error_message)?;
+        done(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
         let known =
             result.configs.into_iter().filter_map(|c| Some((c.name.into_owned(), c.value?.into_owned())));
         found.extend(known);

@@ -41,7 +41,7 @@ pub enum SocketError {
     #[error(transparent)]
     Login(#[from] LoginError),
     /// A response longer than anything that was asked for.
-    #[error("the broker announced a frame of {got} bytes; at most {max} were asked for")]
+    #[error("the broker's response of {got} bytes exceeds the limit of {max}")]
     FrameTooLarge {
         /// Announced.
         got: i64,

@@ -158,16 +158,18 @@ pub(super) fn objection(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<Error>()?;
     let way_out = match error {
         Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
-            "; call it by a name in its certificate, or use -X ssl.endpoint.identification.algorithm=none"
+            "; connect with a host name in the broker's certificate, or use -X \
+             ssl.endpoint.identification.algorithm=none"
         }
         Error::InvalidCertificate(Expired | ExpiredContext { .. }) => "",
-        Error::InvalidCertificate(_) => "; name the authority that signed it with -X ssl.ca.location=FILE",
+        Error::InvalidCertificate(_) => "; specify the CA that signed the certificate with -X ssl.ca.location=FILE",
         Error::AlertReceived(
             CertificateRequired | BadCertificate | CertificateUnknown | UnknownCA | DecryptError,
         ) => {
-            "; it wants a client certificate that it trusts: -X ssl.certificate.location=FILE -X ssl.key.location=FILE"
+            "; the broker requires a trusted client certificate: -X ssl.certificate.location=FILE -X \
+             ssl.key.location=FILE"
         }
-        Error::InvalidMessage(_) => "; this port does not seem to speak TLS",
+        Error::InvalidMessage(_) => "; this listener does not appear to use TLS",
         _ => "",
     };
     Some(format!("TLS failed: {error}{way_out}"))

@@ -68,7 +68,7 @@ pub(super) fn touch(
             pending = again;
             if let Some((partition, code)) = refused {
                 if !NOT_READY.contains(&code) || Instant::now() > deadline {
-                    let what = format!("write the first record of partition {partition}");
+                    let what = format!("cannot write the first record of partition {partition}");
                     return Err(ClientError::Refused { what, code, detail: None }.into());
                 }
                 std::thread::sleep(TOUCH_PAUSE);
@@ -114,7 +114,7 @@ fn write(
     expected.sort_unstable();
     got.sort_unstable();
     if expected != got {
-        return Err(LoadError::Unexpected { what: "an answer for other partitions than were written" });
+        return Err(LoadError::Unexpected { what: "a Produce response for different partitions than requested" });
     }
     Ok(answered)
 }

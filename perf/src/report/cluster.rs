@@ -83,7 +83,8 @@ pub fn sentences(document: &Document) -> Vec<String> {
     let replication = replication.and_then(|(cluster, both)| share(document, cluster, both));
     let shared = cluster.filter(|cluster| cluster.cpus <= cluster.brokers).map(|cluster| {
         format!(
-            "{} brokers and the load share {} CPU{} and one disk here: on machines of their own they are faster",
+            "{} brokers and the load share {} CPU{} and one disk here; expect better results on separate \
+             machines",
             cluster.brokers,
             cluster.cpus,
             if cluster.cpus == 1 { "" } else { "s" }
@@ -100,15 +101,15 @@ fn share(document: &Document, cluster: &Cluster, both: &Replication) -> Option<S
         }
         Arrivals::Fixed { .. } | Arrivals::Poisson { .. } => {
             let median = |side: &Side| Some(units::latency((side.response_us?.p50? * 1e3) as u64));
-            ("time until an acknowledgement (median)", median(&both.with)?, median(&both.without)?)
+            ("median produce latency", median(&both.with)?, median(&both.without)?)
         }
     };
     let takes = match both.share? {
-        share if share > 0.0 => format!("replication takes {} of the {what}", units::percent(share)),
-        _ => format!("replication takes nothing of the {what} that shows here"),
+        share if share > 0.0 => format!("replication overhead is {} of the {what}", units::percent(share)),
+        _ => format!("replication had no measurable effect on the {what}"),
     };
     Some(format!(
-        "{takes}: {with} with {} replicas, {without} with one, the same load in turns",
+        "{takes}: {with} with {} replicas, {without} with one (interleaved runs)",
         cluster.replicas
     ))
 }
@@ -119,11 +120,11 @@ fn failover(seen: &Failover) -> String {
         Some(Killed { node, led, after_s }) => {
             format!("broker {node}, the leader of {}, was killed after {after_s:.1} s", partitions(led))
         }
-        None => format!("{} changed their leader", partitions(seen.partitions)),
+        None => format!("{} changed leader", partitions(seen.partitions)),
     };
     let lost = match seen.lost {
         Some(lost) => format!("{} lost", units::grouped(lost)),
-        None => "not read again, so nobody knows what was lost".to_string(),
+        None => "data loss unknown (records were not read again)".to_string(),
     };
     format!("{what}: producers waited {} at most · {lost}", units::latency((seen.pause_ms * 1e6) as u64))
 }

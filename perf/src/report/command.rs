@@ -29,28 +29,28 @@ pub struct ReportArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum ReportCommand {
-    /// Say whether B is faster or slower than A, and how sure that is
+    /// Compare saved runs and report whether B is significantly faster or slower than A
     #[command(after_help = AFTER)]
     Compare(CompareArgs),
-    /// Measure the machine's own noise from ten or more equal runs, and keep it
+    /// Calculate and save this machine's noise floor from ten or more identical runs
     Noise(NoiseArgs),
-    /// Draw the page of a run again from its data
+    /// Regenerate an HTML report from its saved data
     Page(PageArgs),
 }
 
 #[derive(Args, Clone, Debug)]
 struct CompareArgs {
-    /// What is compared with: a run folder, or a folder of run folders
+    /// Baseline: a run directory, or a directory of runs
     a: PathBuf,
-    /// What is compared; runs are paired in order of time
+    /// Candidate: its runs are paired with the baseline's in chronological order
     b: PathBuf,
-    /// A metric that decides; may be repeated [default: throughput and produce_p99]
+    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     metric: Vec<String>,
-    /// Compare runs of unlike machines, loads or durability, or with failed data checks
+    /// Compare even if machines, loads or durability modes differ, or a data check failed
     #[arg(long)]
     force: bool,
-    /// Where the machines' noise floors are [default: ~/.local/share/ringlog/noise and perf/noise]
+    /// Directory of saved noise floors [default: ~/.local/share/ringlog/noise and perf/noise]
     #[arg(long, value_name = "DIR")]
     noise: Option<PathBuf>,
     /// Print the comparison as JSON
@@ -59,26 +59,26 @@ struct CompareArgs {
     /// Print the comparison as Markdown
     #[arg(long)]
     markdown: bool,
-    /// Draw the comparison as one offline page
+    /// Write the comparison as a self-contained HTML page
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
 
 #[derive(Args, Clone, Debug)]
 struct NoiseArgs {
-    /// A folder of runs of the same thing, one after the other
+    /// Directory of consecutive runs with identical settings
     dir: PathBuf,
-    /// Where the machines' noise floors are kept [default: ~/.local/share/ringlog/noise]
+    /// Directory for saved noise floors [default: ~/.local/share/ringlog/noise]
     #[arg(long, value_name = "DIR")]
     store: Option<PathBuf>,
-    /// Count runs from which the machine's host took CPU time, too
+    /// Also accept runs with high CPU steal time
     #[arg(long)]
     disturbed: bool,
 }
 
 #[derive(Args, Clone, Debug)]
 struct PageArgs {
-    /// The folder of a run, a search or curve, a comparison or a versus, with what lies below it
+    /// Output directory of `ringlog bench` or its search, curve, compare or versus subcommand
     dir: PathBuf,
 }
 
@@ -156,7 +156,7 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
     } else if dir.join("comparison.json").is_file() {
         let text = std::fs::read_to_string(dir.join("comparison.json"))?;
         let document = serde_json::from_str(&text)
-            .with_context(|| format!("{} holds no comparison", dir.join("comparison.json").display()))?;
+            .with_context(|| format!("{} is not a valid comparison", dir.join("comparison.json").display()))?;
         page::comparison(&document, &side(&dir.join("a"))?, &side(&dir.join("b"))?, dir)
     } else if dir.join("curve.json").is_file() {
         page::curve(&curve::read(dir)?)

@@ -1,5 +1,5 @@
 //! `curve.json`: one broker under several rates, what a search or a latency-against-load curve leaves behind.
-//! `perf/curve-schema.md` describes each key.
+//! `docs/reference/curve-schema.md` describes each key.
 
 use std::fs;
 use std::io;
@@ -110,12 +110,12 @@ impl Bound {
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
-            Self::Latency => "the latency limit",
-            Self::Rate => "the broker, which acknowledged less than was planned",
-            Self::Generator => "the generator, which was late by itself",
-            Self::Host => "CPU time that the machine's host took",
-            Self::Refused => "refused or unanswered requests",
-            Self::Data => "the data check",
+            Self::Latency => "latency above the limit",
+            Self::Rate => "broker throughput below the planned rate",
+            Self::Generator => "late sends by the load generator",
+            Self::Host => "high CPU steal time",
+            Self::Refused => "rejected or unanswered requests",
+            Self::Data => "data check errors",
             Self::Samples => "too few samples for the percentile",
         }
     }
@@ -172,12 +172,12 @@ pub fn read(dir: &Path) -> io::Result<CurveDocument> {
         |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {why}", path.display()));
     let bytes = fs::metadata(&path)?.len();
     if bytes > CURVE_BYTES_MAX {
-        return Err(refused(format!("{bytes} bytes are too many")));
+        return Err(refused(format!("the file is too large ({bytes} bytes)")));
     }
     let curve: CurveDocument =
         serde_json::from_slice(&fs::read(&path)?).map_err(|e| refused(e.to_string()))?;
     if curve.schema_version != CURVE_SCHEMA_VERSION {
-        return Err(refused(format!("schema version {}", curve.schema_version)));
+        return Err(refused(format!("unsupported schema version {}", curve.schema_version)));
     }
     Ok(curve)
 }

@@ -1,4 +1,4 @@
-//! `report.json`: the run as a document with a version. `perf/report-schema.md` describes each key.
+//! `report.json`: the versioned results of a run. `docs/reference/report-schema.md` describes each key.
 //!
 //! Latencies are microseconds with the nanoseconds as decimals; a percentile that the samples do
 //! not carry is `null`. [`Document`] is also what terminal and page take their figures from, so they
@@ -125,7 +125,7 @@ impl Transactions {
     /// Its latencies: name, figures and meaning.
     pub fn rows(&self) -> impl Iterator<Item = (&'static str, Percentiles, &'static str)> {
         let rows =
-            [("commit", self.commit_us, "asked→committed"), ("pause", self.pause_us, "full→committed")];
+            [("commit", self.commit_us, "EndTxn→committed"), ("pause", self.pause_us, "full→committed")];
         rows.into_iter().filter_map(|(name, figures, meaning)| Some((name, figures?, meaning)))
     }
 
@@ -133,7 +133,8 @@ impl Transactions {
     #[must_use]
     pub fn sentence(&self) -> String {
         format!(
-            "{} records/s committed · {} commits/s · producers pause {} of their time · {} retries · protocol {}",
+            "{} records/s committed · {} commits/s · producers pause {} of the time · {} retries · \
+             protocol {}",
             units::grouped(self.records_per_s.round() as u64),
             units::significant(self.commits_per_s),
             units::percent(self.pause_share),

@@ -1,11 +1,12 @@
-//! What a run leaves behind: the terminal's table, `report.json`, `.hlog` and `.hgrm` files and
-//! one offline page.
+//! Benchmark output: the terminal summary, `report.json`, `.hlog` and `.hgrm` histogram files, and an HTML page.
 //!
-//! Invariants: every figure comes from a merged histogram or from bytes over wall clock, never from
-//! an average of averages; a percentile that its samples do not carry is refused; each output is
-//! made from the same [`json::Document`], so figures cannot differ between them.
+//! The main type is [`Run`]. A benchmark fills it in, then calls [`print_summary`] and [`Run::write`].
 //!
-//! The main type is [`Run`]: a bench fills it, then calls [`print_summary`] and [`Run::write`].
+//! Invariants:
+//! - Latencies come from merged histograms and throughput from bytes divided by elapsed time, never from averages of
+//!   averages.
+//! - A percentile with too few samples is omitted.
+//! - Every output is rendered from the same [`json`] document, so the values always agree.
 
 pub mod calendar;
 pub mod cluster;

@@ -96,7 +96,7 @@ pub enum StoredError {
         source: io::Error,
     },
     /// A file that is larger than any run's.
-    #[error("{} is {bytes} bytes; at most {max} are read", path.display())]
+    #[error("{} is {bytes} bytes; the limit is {max}", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -106,7 +106,7 @@ pub enum StoredError {
         max: u64,
     },
     /// Not a `report.json` of ours.
-    #[error("{} is not a report of ringlog: {source}", path.display())]
+    #[error("{} is not a Ringlog report: {source}", path.display())]
     NotAReport {
         /// The file.
         path: PathBuf,
@@ -132,7 +132,7 @@ pub enum StoredError {
         reason: String,
     },
     /// The log holds other samples than the report counts.
-    #[error("{}: latency.hlog holds {in_log} samples of {tag}, report.json counts {in_report}", dir.display())]
+    #[error("{}: latency.hlog has {in_log} samples of {tag}, but report.json counts {in_report}", dir.display())]
     Disagree {
         /// The run folder.
         dir: PathBuf,

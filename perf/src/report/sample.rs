@@ -408,7 +408,7 @@ pub fn curve(run: &Document) -> CurveDocument {
             mb_per_s: 30.72,
             next_records_per_s: Some(35_000.0),
             stopped_by: Some(Bound::Rate),
-            sentence: "30,000 records/s keep p99.9 ≤ 20ms; 35,000 do not".to_string(),
+            sentence: "30,000 records/s meets p99.9 ≤ 20ms; 35,000 failed".to_string(),
         }),
         partial: false,
         points,

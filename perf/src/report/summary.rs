@@ -54,7 +54,7 @@ fn table(out: &mut String, latency: &LatencySet) {
         ("service", &latency.produce_service, "sent→acked"),
         ("end2end", &latency.end_to_end, "planned→read"),
     ];
-    let fetch = ("fetch", &latency.fetch, "asked→answered");
+    let fetch = ("fetch", &latency.fetch, "sent→received");
     let measured = rows.iter().any(|(_, histogram, _)| histogram.is_some());
     for (name, histogram, meaning) in rows.into_iter().chain((!measured).then_some(fetch)) {
         let Some(histogram) = histogram else { continue };
@@ -106,7 +106,7 @@ fn disk(out: &mut String, document: &Document) {
     let Some(disk) = &document.disk else { return };
     let rate = |bytes| units::significant(per_s(bytes, disk.window_s) / 1e6);
     let times = disk.write_amplification.map_or_else(String::new, |times| {
-        format!(" · {} bytes written for each acknowledged", units::significant(times))
+        format!(" · write amplification {}", units::significant(times))
     });
     let flush =
         disk.total.flush_us.map_or_else(String::new, |us| format!(", {} µs each", units::significant(us)));
@@ -142,7 +142,7 @@ fn check(out: &mut String, document: &Document) {
     let _ = writeln!(out, " {} sent · {counts}", units::grouped(check.sent));
     let _ = writeln!(
         out,
-        " {verdict}{partial} · late sends {} · achieved {} of the plan · {}",
+        " {verdict}{partial} · late sends {} · achieved {} of planned rate · {}",
         units::percent(document.validity.late_share),
         units::percent(document.validity.achieved_share),
         document.durability.label,
@@ -151,29 +151,29 @@ fn check(out: &mut String, document: &Document) {
         (document.validity.generator_ceiling_mb_per_s, document.validity.generator_ceiling_share)
     {
         let mark = if document.validity.generator_bound {
-            "      GENERATOR-BOUND: half of it or more, so this says as much about the generator"
+            "      GENERATOR-BOUND: the load generator may be limiting the results"
         } else {
             ""
         };
         let _ = writeln!(
             out,
-            " {} of the generator's own ceiling ({ceiling:.1} MB/s on a null broker){mark}",
+            " {} of the load generator's maximum ({ceiling:.1} MB/s on a null broker){mark}",
             units::percent(share)
         );
     }
     if let (Some(steal), Some(others)) = (document.validity.steal_share, document.validity.others_share) {
-        let mark = if others >= OTHERS_SHARE_MAX { "      DISTURBED: measure again alone" } else { "" };
+        let mark = if others >= OTHERS_SHARE_MAX { "      DISTURBED: repeat on an idle machine" } else { "" };
         let _ = writeln!(
             out,
-            " CPU time of others {} · taken by the host {}{mark}",
+            " CPU used by other processes {} · CPU steal {}{mark}",
             units::percent(others),
             units::percent(steal)
         );
     }
     for slo in &document.slo {
-        let mark = if slo.held { "held" } else { "BROKEN" };
+        let mark = if slo.held { "met" } else { "VIOLATED" };
         let value = slo.value.map_or("not measured".to_string(), |value| format!("{value}"));
-        let _ = writeln!(out, " slo {mark}: {} {} · it is {value}", slo.key, slo.limit);
+        let _ = writeln!(out, " slo {mark}: {} {} · actual: {value}", slo.key, slo.limit);
     }
     for reason in &document.validity.reasons {
         let _ = writeln!(out, " invalid: {reason}");
@@ -199,7 +199,7 @@ fn shares(out: &mut String, document: &Document) {
     if document.share_of_floor.iter().any(|share| share.binding && share.share > 1.0) {
         let _ = writeln!(
             out,
-            " floors were disturbed: a figure lies beyond the floor that binds it; measure again alone"
+            " floors are unreliable: a result exceeds its measured hardware limit; repeat on an idle machine"
         );
     }
 }

@@ -20,7 +20,7 @@ const VERDICTS: [(&str, Verdict); 12] = [
     ("DATA CHECK FAILED", Verdict::Bad),
     ("INVALID", Verdict::Bad),
     ("VALID", Verdict::Good),
-    ("BROKEN", Verdict::Bad),
+    ("VIOLATED", Verdict::Bad),
     ("SLOWER", Verdict::Bad),
     ("FASTER", Verdict::Good),
     ("slower", Verdict::Bad),

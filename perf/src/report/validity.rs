@@ -64,18 +64,18 @@ pub fn rest(document: &Document) -> Option<Rest> {
     let mut holds = Vec::new();
     if document.check.verdict == CheckVerdict::Passed {
         let read = units::grouped(document.check.found.read);
-        holds.push(format!("the data check: {read} records came back once, in order, unchanged"));
+        holds.push(format!("the data check passed: {read} records were read back in order and unchanged"));
     }
     let moved = document.throughput_read.filter(|_| document.throughput.records == 0);
     let moved = moved.unwrap_or(document.throughput);
     if moved.records > 0 {
         let rate = units::significant(moved.mb_per_s);
-        holds.push(format!("throughput as a lower bound: this broker does {rate} MB/s or more here"));
+        holds.push(format!("throughput is a lower bound: this broker can handle at least {rate} MB/s on this machine"));
     }
     let p99 = document.produce.response_us.or(document.fetch_us).and_then(|us| us.p99);
     if let Some(us) = p99.filter(|_| (taken || late) && kept_up(validity.achieved_share)) {
         let p99 = units::latency((us * 1e3) as u64);
-        holds.push(format!("latencies as upper bounds: undisturbed, p99 is {p99} or less"));
+        holds.push(format!("latencies are upper bounds: without interference, p99 is at most {p99}"));
     }
     let mut next = Vec::new();
     let rate = document.load.arrivals.records_per_s().unwrap_or(moved.records_per_s);
@@ -83,28 +83,29 @@ pub fn rest(document: &Document) -> Option<Rest> {
     let produces = document.throughput.records > 0;
     if produces && (taken || late) {
         let who = if taken {
-            "the host takes less at half the load"
+            "halve the load to reduce CPU steal time"
         } else {
-            "the generator keeps up with half the load"
+            "halve the load so that the load generator can keep up"
         };
         next.push((who.to_string(), command(document, "", &[half])));
     } else if produces && !kept_up(validity.achieved_share) {
-        let why = "the highest rate that this broker keeps up with".to_string();
+        let why = "find the highest rate that this broker can sustain".to_string();
         next.push((why, command(document, "search", &[("limit", "p99=10ms".to_string())])));
     }
     if taken {
         next.push((
-            "who takes it? If little is taken without a disk, this machine's own disk costs it, and waiting does not help"
+            "run without disk I/O; if CPU steal time drops, this machine's virtual disk causes it and \
+             retrying later will not help"
                 .to_string(),
             command(document, "null", &[]),
         ));
         next.push((
-            "what a change does shows all the same, for in turns both sides are disturbed alike".to_string(),
+            "to evaluate a change, use interleaved runs, in which steal time affects both sides equally".to_string(),
             "ringlog bench compare partitions=6 partitions=60".to_string(),
         ));
     }
     if next.is_empty() {
-        next.push(("the same again".to_string(), command(document, "", &[])));
+        next.push(("repeat the run".to_string(), command(document, "", &[])));
     }
     Some(Rest { holds, next })
 }
@@ -150,7 +151,7 @@ impl Rest {
     pub fn text(&self) -> String {
         let mut out = String::new();
         if !self.holds.is_empty() {
-            out.push_str(" What still holds:\n");
+            out.push_str(" Usable results:\n");
             self.holds.iter().for_each(|holds| out.push_str(&format!("   - {holds}\n")));
         }
         out.push_str(&next_text(&self.next));

@@ -1,15 +1,17 @@
-//! TLS and SASL as people say them: `--command-config FILE` and `-X NAME=VALUE`.
+//! Client TLS and SASL settings, from `--command-config FILE` and `-X NAME=VALUE`.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `names` | each setting under the names of Java, librdkafka and rpk |
-//! | `settings` | flags and files → values |
-//! | `secrets` | values that lie elsewhere; secrets out of the process list and of reports |
-//! | `tls` | values → whom to trust, and what to show |
-//! | `sasl` | values → mechanism and credentials |
-//! | `certificate` | a throw-away one for the lab's own brokers |
+//! | `names` | The Java, librdkafka and rpk names of each setting |
+//! | `settings` | Merges flags and property files |
+//! | `secrets` | Resolves `${env:…}` and `${file:…}`; hides secrets from the process list and reports |
+//! | `tls` | Loads trusted CAs and the client certificate |
+//! | `sasl` | Selects the mechanism and credentials |
+//! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //!
-//! Invariants: no error and no `Debug` quotes a secret; what asks for protection and cannot be honoured is refused.
+//! Invariants:
+//! - Errors and `Debug` output never contain a secret.
+//! - A setting that requests unsupported protection is rejected rather than ignored.
 
 pub(crate) mod certificate;
 mod names;
@@ -37,7 +39,7 @@ pub const CONFIG_VARIABLE: &str = "RINGLOG_COMMAND_CONFIG";
 /// The flags of every command that talks to a broker.
 #[derive(clap::Args, Clone, Default)]
 pub struct SecurityArgs {
-    /// TLS and SASL from a property file of Kafka's tools or of librdkafka
+    /// Property file with TLS and SASL settings, in Kafka or librdkafka format
     #[arg(
         long,
         global = true,
@@ -47,7 +49,7 @@ pub struct SecurityArgs {
         aliases = ["producer.config", "consumer.config"]
     )]
     pub command_config: Option<PathBuf>,
-    /// One such setting, under the name of Java, librdkafka or rpk; may be repeated. A value may be ${env:NAME} or
+    /// Client setting, using its Java, librdkafka or rpk name; may be repeated. A value may be ${env:NAME} or
     /// ${file:PATH}. `-X help` lists the names
     #[arg(
         short = 'X',

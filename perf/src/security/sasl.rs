@@ -37,7 +37,7 @@ fn mechanism(settings: &Settings, module: &LoginModule) -> anyhow::Result<Mechan
     };
     Mechanism::named(&name.to_ascii_uppercase()).with_context(|| {
         format!(
-            "the mechanism {name} is not spoken here; {} are",
+            "unsupported SASL mechanism {name}; use one of {}",
             Mechanism::ALL.map(Mechanism::name).join(", ")
         )
     })
@@ -50,7 +50,7 @@ fn password(settings: &Settings, module: &LoginModule, mechanism: Mechanism) -> 
     };
     let in_module = module.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let is_token = settings.switch(Key::TokenAuth)?.unwrap_or(in_module);
-    ensure!(!is_token || mechanism != Mechanism::Plain, "a delegation token logs in by SCRAM, not by PLAIN");
+    ensure!(!is_token || mechanism != Mechanism::Plain, "delegation tokens require SCRAM, not PLAIN");
     Ok(Secret::Password { user, password, is_token })
 }
 
@@ -64,8 +64,8 @@ fn token(settings: &Settings) -> anyhow::Result<Credentials> {
         }
         (None, Some(path), _) => Ok(Credentials::TokenFile(path.into())),
         (None, None, None) => bail!(
-            "OAUTHBEARER needs a token, and none is fetched from an issuer: -X 'token=${{env:VARIABLE}}', or \
-             -X sasl.oauthbearer.token.endpoint.url=file:PATH"
+            "OAUTHBEARER needs a token and cannot fetch one from an issuer; use -X \
+             'token=${{env:VARIABLE}}', or -X sasl.oauthbearer.token.endpoint.url=file:PATH"
         ),
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
     PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
         .read_into(|name, value| found.push((name, value.trim().to_owned())))
         // Its own words may quote the line.
-        .map_err(|e| anyhow!("line {} of {} is no property", e.line_number().unwrap_or(1), path.display()))?;
+        .map_err(|e| anyhow!("line {} of {} is not a valid property", e.line_number().unwrap_or(1), path.display()))?;
     Ok(found)
 }
 
@@ -66,14 +66,14 @@ fn split_provider(text: &str) -> Option<(ConfigProvider, &str)> {
 fn look_up(provider: ConfigProvider, place: &str) -> anyhow::Result<String> {
     match provider.locate(place) {
         ValueLocation::Variable(name) => {
-            std::env::var(name).map_err(|_| anyhow!("the variable {name} is not set"))
+            std::env::var(name).map_err(|_| anyhow!("the environment variable {name} is not set"))
         }
         ValueLocation::File(path) => {
             Ok(text::read(&path, FILE_BYTES_MAX)?.trim_end_matches(['\r', '\n']).to_owned())
         }
         ValueLocation::Property(path, key) => {
             let found = properties(&path)?.into_iter().rfind(|(name, _)| name == key);
-            found.map(|(_, value)| value).with_context(|| format!("{} has no {key}", path.display()))
+            found.map(|(_, value)| value).with_context(|| format!("{} has no property {key}", path.display()))
         }
     }
 }

@@ -20,10 +20,10 @@ impl Settings {
                 (Some(key), _) => drop(given.insert(key, (name, value))),
                 // Passed over, these would leave a connection less safe than its owner thinks.
                 (None, Some(meant @ ("security.protocol" | "tls.enabled"))) => {
-                    bail!("there is no setting {name}; did you mean {meant}?")
+                    bail!("unknown setting {name}; did you mean {meant}?")
                 }
                 _ if name == "ssl.crl.location" => {
-                    bail!("{name}: revocation lists are not checked here; drop it")
+                    bail!("{name}: certificate revocation lists are not supported; remove this setting")
                 }
                 _ => {}
             }
@@ -35,8 +35,8 @@ impl Settings {
             match (names::key(name), names::nearest(name)) {
                 (Some(key), _) => drop(given.insert(key, (name.to_owned(), value.to_owned()))),
                 _ if names::NEEDLESS.contains(&name) => {}
-                (None, Some(meant)) => bail!("there is no setting {name}; did you mean {meant}?"),
-                (None, None) => bail!("there is no setting {name}; `-X help` lists the names"),
+                (None, Some(meant)) => bail!("unknown setting {name}; did you mean {meant}?"),
+                (None, None) => bail!("unknown setting {name}; `-X help` lists the names"),
             }
         }
         for (name, value) in given.values_mut() {

@@ -23,8 +23,9 @@ pub(super) fn is_implied(settings: &Settings) -> bool {
 pub(super) fn config(settings: &Settings) -> anyhow::Result<Arc<ClientConfig>> {
     if settings.switch(Key::Verifies)? == Some(false) || settings.switch(Key::SkipsVerifying)? == Some(true) {
         bail!(
-            "certificates are always verified; trust the broker's own with -X ssl.ca.location=FILE, and under any name \
-             with -X ssl.endpoint.identification.algorithm=none"
+            "certificates are always verified; trust the broker's certificate with -X \
+             ssl.ca.location=FILE, and skip host name verification with -X \
+             ssl.endpoint.identification.algorithm=none"
         );
     }
     let checks_names = match settings.given(Key::Identification).map(str::to_ascii_lowercase).as_deref() {
@@ -50,7 +51,7 @@ fn trusted(settings: &Settings) -> anyhow::Result<Vec<CertificateDer<'static>>> 
         (Some(path), _) => of(&read(path)?, Key::TrustFile)?,
         (None, Some(text)) => of(&in_lines(text), Key::TrustText)?,
     };
-    ensure!(!found.is_empty(), "no certificate authority was found; name one with -X ssl.ca.location=FILE");
+    ensure!(!found.is_empty(), "no certificate authority was found; specify one with -X ssl.ca.location=FILE");
     Ok(found)
 }
 
@@ -65,14 +66,14 @@ fn identity(settings: &Settings) -> anyhow::Result<Option<Identity>> {
     };
     let found =
         keys::identities(&bytes, settings.get(Key::StorePassword), settings.get(Key::PrivatePassword));
-    Ok(found.context("the client's key and certificate")?.into_iter().next())
+    Ok(found.context("cannot load the client's key and certificate")?.into_iter().next())
 }
 
 fn read(path: &str) -> anyhow::Result<Vec<u8>> {
     // The error below would quote a private key.
     ensure!(
         !path.contains("-----BEGIN"),
-        "PEM text stands where a file is to be named; `-X help` lists the names for text"
+        "expected a file name but found PEM text; `-X help` lists the settings that accept PEM text"
     );
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes));

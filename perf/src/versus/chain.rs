@@ -145,7 +145,7 @@ fn lanes<'a>(row: &'a Row, peers: &Peers) -> (Result<Lane<'a>, String>, Result<L
         let (peer, _) = &peers[&broker];
         match peer.mode(word) {
             _ if has_tls(flags) && peer.start.tls.is_empty() => {
-                Err(format!("{} {} is described without TLS", peer.title, peer.version))
+                Err(format!("the definition of {} {} has no TLS settings", peer.title, peer.version))
             }
             Some(mode) => {
                 Ok(Lane { row, side, broker, document: side_document(peer, mode, workload, flags) })
@@ -161,7 +161,7 @@ fn lanes<'a>(row: &'a Row, peers: &Peers) -> (Result<Lane<'a>, String>, Result<L
             lane(Side::Theirs, Side::Ours, &beside.mode, workload, &beside.flags)
         }
         (None, Some(word)) => lane(Side::Theirs, Side::Theirs, word, &row.workload, &row.flags),
-        (None, None) => Err("the row names no other side".to_string()),
+        (None, None) => Err("the row defines no baseline to compare with".to_string()),
     };
     (ours, theirs)
 }

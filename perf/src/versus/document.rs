@@ -1,4 +1,4 @@
-//! `versus.json`: what a comparison found, with everything that it was made from. `perf/report-schema.md` describes it.
+//! `versus.json`: the results and inputs of `bench versus`. `docs/reference/report-schema.md` describes each key.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -349,8 +349,8 @@ pub(super) fn write<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> 
     let mut text = serde_json::to_string_pretty(value)?;
     text.push('\n');
     let beside = path.with_extension("json.new");
-    std::fs::write(&beside, text).with_context(|| format!("write {}", beside.display()))?;
-    std::fs::rename(&beside, path).with_context(|| format!("write {}", path.display()))
+    std::fs::write(&beside, text).with_context(|| format!("cannot write {}", beside.display()))?;
+    std::fs::rename(&beside, path).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Reads a finished row, if `path` is there.
@@ -368,7 +368,7 @@ pub(super) fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
 /// No such file, or one of another schema.
 pub fn read(dir: &Path) -> anyhow::Result<Document> {
     let path = dir.join("versus.json");
-    let text = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let document: Document = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
     anyhow::ensure!(
         document.schema_version == SCHEMA_VERSION,

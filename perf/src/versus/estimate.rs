@@ -52,7 +52,7 @@ pub(super) fn announce(
         out.display()
     );
     eprintln!("rows    {}", walks.iter().map(names).collect::<Vec<_>>().join(", "));
-    eprintln!("time    about {}, longer where warming up or the disk takes longer", units::about(seconds));
+    eprintln!("time    about {}, or longer if the warm-up or the disk is slow", units::about(seconds));
 }
 
 /// Seconds that the slots of a lane take when their warm-ups end as early as they can: after two windows in the first,

@@ -61,24 +61,24 @@ pub(super) fn judge(
         return say(GoalVerdict::NotMeasured, reason.to_string());
     }
     if let Some(slot) = slots.iter().find(|slot| slot.failed_check()) {
-        let found = format!("the data check of {} failed: how fast it was does not matter", slot.folder);
+        let found = format!("the data check of {} failed, so its performance is not evaluated", slot.folder);
         return say(GoalVerdict::NotMeasured, found);
     }
     let Some(result) = results.iter().find(|result| result.figure == goal.figure) else {
-        return say(GoalVerdict::NotMeasured, format!("the row does not take the figure {}", goal.figure));
+        return say(GoalVerdict::NotMeasured, format!("the row does not measure {}", goal.figure));
     };
     let (mut found, mut holds, mut known) = (Vec::new(), true, slots.len() >= 2 * stats::PAIRS_MIN);
     if let Some(asked) = goal.better_by {
         let seen = &result.times_better;
         let (ratio, low, high) = (seen.median_ratio, seen.low, seen.high);
-        found.push(format!("{ratio:.3} × ({low:.3} to {high:.3}) of {asked} × asked"));
+        found.push(format!("{ratio:.3} × ({low:.3} to {high:.3}), goal {asked} ×"));
         holds &= ratio >= asked;
         known &= seen.is_enough();
     }
     let bounds = [
-        (goal.ours_at_least, result.ours, "ours", true),
-        (goal.ours_at_most, result.ours, "ours", false),
-        (goal.theirs_at_least, result.theirs, "beside it", true),
+        (goal.ours_at_least, result.ours, "Ringlog", true),
+        (goal.ours_at_most, result.ours, "Ringlog", false),
+        (goal.theirs_at_least, result.theirs, "baseline", true),
     ];
     for (asked, seen, whose, at_least) in bounds {
         let Some(asked) = asked else { continue };
@@ -86,14 +86,14 @@ pub(super) fn judge(
         match seen {
             None => known = false,
             Some(seen) => {
-                found.push(format!("{whose} {seen:.3} of {word} {asked} {} asked", result.unit));
+                found.push(format!("{whose} {seen:.3}, goal {word} {asked} {}", result.unit));
                 holds &= if at_least { seen >= asked } else { seen <= asked };
             }
         }
     }
     match (known, holds) {
         (false, _) => {
-            found.push("too few pairs, or a figure is missing".to_string());
+            found.push("too few pairs, or a metric is missing".to_string());
             say(GoalVerdict::NotMeasured, found.join("; "))
         }
         (true, true) => say(GoalVerdict::Reached, found.join("; ")),

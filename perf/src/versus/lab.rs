@@ -148,7 +148,7 @@ impl Lab {
         let path = dir.join("versus.toml");
         let text = std::fs::read_to_string(&path).with_context(|| {
             format!(
-                "cannot read {}; --lab names a folder with versus.toml, peers and workloads",
+                "cannot read {}; --lab must be a directory with versus.toml, peers and workloads",
                 path.display()
             )
         })?;
@@ -163,11 +163,11 @@ impl Lab {
             for figure in named {
                 anyhow::ensure!(
                     self.figure.contains_key(figure),
-                    "row {} names the figure {figure}, which is not there",
+                    "row {} refers to undefined figure {figure}",
                     row.name
                 );
             }
-            anyhow::ensure!(!row.figures.is_empty(), "row {} has no figure", row.name);
+            anyhow::ensure!(!row.figures.is_empty(), "row {} has an empty `figures` list", row.name);
             anyhow::ensure!(
                 row.theirs.is_some() != row.beside.is_some(),
                 "row {} needs either `theirs` or `beside`",
@@ -181,7 +181,7 @@ impl Lab {
     pub(super) fn rows(&self, full: bool, named: &[String]) -> anyhow::Result<Vec<&Row>> {
         if let Some(unknown) = named.iter().find(|name| !self.row.iter().any(|row| row.name == **name)) {
             let known: Vec<&str> = self.row.iter().map(|row| row.name.as_str()).collect();
-            anyhow::bail!("there is no row {unknown}; there are {}", known.join(", "));
+            anyhow::bail!("unknown row {unknown}; available rows: {}", known.join(", "));
         }
         let wanted =
             |row: &&Row| full || if named.is_empty() { row.quick } else { named.contains(&row.name) };

@@ -1,28 +1,32 @@
-//! `ringlog bench versus NAME`: Ringlog and another broker under the same load on the same cores, in turns.
+//! `ringlog bench versus NAME`: compares Ringlog with another broker in interleaved runs on the same cores.
 //!
-//! | file | what |
+//! A *row* is one scenario in `perf/versus.toml`. A *slot* is one benchmark run of a row on one broker.
+//!
+//! | File | Purpose |
 //! |---|---|
-//! | `lab` | the rules, figures and rows of `perf/versus.toml` |
-//! | `peer` | a broker as data: `perf/peers/NAME.toml` |
-//! | `process` | a broker as a process: fetched, started, pinned, stopped and continued |
-//! | `quiet` | waiting until the disk has nothing left to do |
-//! | `slot` | one load on one broker: an ordinary `ringlog bench` and its folder |
-//! | `footprint` | one slot of the row that asks what a broker costs at rest |
-//! | `house` | both brokers: started, warmed, one awake at a time |
-//! | `chain` | rows that share a load, as one walk |
-//! | `row` | the slots of a walk, each row's in the order A B B A, and what came of them |
-//! | `figures` | values out of reports, pairs |
-//! | `goals` | whether a goal was reached, and whether that is in doubt |
+//! | `suite` | Parses the rules, metrics and rows in `perf/versus.toml` |
+//! | `peer` | Parses a broker definition, `perf/peers/NAME.toml` |
+//! | `process` | Downloads, starts, pins, pauses and resumes a broker |
+//! | `disk_idle` | Waits for the disk to become idle |
+//! | `slot` | Runs one `ringlog bench` process |
+//! | `footprint` | Measures a broker's startup time and memory use |
+//! | `harness` | Starts and warms up both brokers, and keeps one active at a time |
+//! | `chain` | Groups rows that share a load, so that they can share its runs |
+//! | `row` | Runs each row's slots in the order A B B A and collects the results |
+//! | `figures` | Extracts and pairs metric values |
+//! | `goals` | Evaluates goals and flags doubtful verdicts |
 //! | `document` | `versus.json` |
-//! | `sample` | a made-up document, to test and to look at |
-//! | `table` | what is printed and what the README shows |
-//! | `estimate` | how long it will take |
-//! | `run` | the order of things |
+//! | `sample`, `fixture` | Synthetic data for tests and examples |
+//! | `table` | Terminal and Markdown output |
+//! | `estimate` | Estimates the total duration |
+//! | `run` | The steps of the command |
 //!
-//! Invariants: both brokers have the same CPUs, the same generator and the same disk, and the one that is not under load
-//! is stopped and has no clients; nothing counts before two successive windows of the same load agree; between slots the
-//! topic is gone and the disk quiet, or the slot says that it was not; every wait has a named bound and is recorded; a
-//! row that is finished is never measured again into the same folder; what a goal asks is data, never code.
+//! Invariants:
+//! - Both brokers use the same CPUs, load generator and disk. The idle broker is paused and has no clients.
+//! - A slot warms up until two consecutive windows agree. Between slots, the topic is deleted and the disk becomes
+//!   idle. Each wait has a named limit, and the slot records when that limit was reached.
+//! - A finished row is never measured again in the same output directory.
+//! - Goals are defined in `versus.toml`, never in code.
 
 mod chain;
 pub mod document;
@@ -56,47 +60,47 @@ use crate::places;
 /// `ringlog bench versus`
 #[derive(clap::Args, Clone, Debug)]
 #[command(
-    after_help = "Rows and brokers are those of --lab. A folder given with --out again continues: rows that are \
-                        finished there are kept."
+    after_help = "The --lab directory defines the scenarios (rows) and brokers. To resume a comparison, pass the same \
+         --out directory; finished rows are kept."
 )]
 pub struct VersusArgs {
-    /// The broker to run beside ours: a file of the lab's peers without its ending, such as kafka
+    /// Broker to compare with, such as kafka; defined by peers/NAME.toml in the --lab directory
     #[arg(value_name = "NAME")]
     pub peer: String,
-    /// One row in under ten minutes; what is meant without --full and --row
+    /// Run one scenario, in under ten minutes; the default without --full or --row
     #[arg(long, conflicts_with_all = ["full", "row"])]
     pub quick: bool,
-    /// Every row; prints first how many hours that takes
+    /// Run every scenario; this takes hours, and an estimate is printed first
     #[arg(long, conflicts_with = "row")]
     pub full: bool,
-    /// A row of the lab's versus.toml; may be repeated
+    /// Run this scenario from versus.toml; may be repeated
     #[arg(long, value_name = "NAME")]
     pub row: Vec<String>,
-    /// Where everything goes [default: ringlog-runs/versus-NAME-DATE-ID; in a checkout below perf/runs]
+    /// Output directory [default: ringlog-runs/versus-NAME-DATE-ID, or under perf/runs in a checkout]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Pairs of slots in a row; an interval needs five
+    /// Pairs of runs per scenario; a confidence interval needs at least 5
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub pairs: u32,
-    /// After the pairs, one run of each side in which nothing is pinned: the broker may use every CPU; --full does it too
+    /// Add one run of each broker without CPU pinning; implied by --full
     #[arg(long)]
     pub unpinned: bool,
-    /// The measured window of a slot [default: 10s]
+    /// How long to measure in each run [default: 10s]
     #[arg(long, value_name = "TIME")]
     pub duration: Option<Span>,
-    /// Where both brokers keep their data meanwhile; on a real disk [default: as of `ringlog bench`]
+    /// Directory for both brokers' temporary data; must be on a real disk [default: same as `ringlog bench`]
     #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true)]
     pub data: PathBuf,
-    /// Where versus.toml, peers and workloads are [default: perf in a checkout, else what the binary carries]
+    /// Directory with versus.toml, peers and workloads [default: perf in a checkout, otherwise the built-in files]
     #[arg(long, value_name = "DIR")]
     pub lab: Option<PathBuf>,
-    /// CPUs of the broker under load
+    /// CPUs for the broker under test
     #[arg(long, value_name = "LIST", default_value = "0")]
     pub broker_cores: String,
-    /// CPU of the generator
+    /// CPU for the load generator
     #[arg(long, value_name = "CPU", default_value_t = 1)]
     pub load_core: usize,
-    /// The generator is wherever the scheduler puts it: for brokers on every CPU, which share them with it
+    /// Do not pin the load generator; use this when the broker runs on every CPU
     #[arg(long, conflicts_with = "load_core")]
     pub load_free: bool,
 }

@@ -111,10 +111,10 @@ impl Peer {
     pub(super) fn read(dir: &Path, name: &str) -> anyhow::Result<Peer> {
         let path = dir.join(format!("{name}.toml"));
         let text = std::fs::read_to_string(&path).with_context(|| {
-            format!("there is no broker {name}: cannot read {}; there are {}", path.display(), known(dir))
+            format!("unknown broker {name}: cannot read {}; available brokers: {}", path.display(), known(dir))
         })?;
         let mut peer: Peer = toml::from_str(&text).with_context(|| path.display().to_string())?;
-        anyhow::ensure!(!peer.start.command.is_empty(), "{}: an empty command", path.display());
+        anyhow::ensure!(!peer.start.command.is_empty(), "{}: start.command is empty", path.display());
         peer.name = name.to_string();
         // Its commands run in another folder.
         peer.here = std::path::absolute(dir)?;

@@ -46,7 +46,7 @@ pub(super) struct Place {
 pub(super) fn fetch(peer: &Peer, place: &Place) -> anyhow::Result<PathBuf> {
     for program in &peer.needs {
         if !on_path(program) {
-            bail!(Precondition::new(format!("{} needs `{program}` on the path; install it", peer.title)));
+            bail!(Precondition::new(format!("{} needs `{program}` in PATH; install it", peer.title)));
         }
     }
     let home = std::path::absolute(place.homes.join(format!("{}-{}", peer.name, peer.version)))?;
@@ -55,14 +55,14 @@ pub(super) fn fetch(peer: &Peer, place: &Place) -> anyhow::Result<PathBuf> {
         return Ok(home);
     }
     eprintln!("fetch   {} {} into {}", peer.title, peer.version, home.display());
-    std::fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
+    std::fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
     let mut words = Words::default();
     words.set("here", peer.here.to_string_lossy());
     words.set("home", home.to_string_lossy());
     for step in &fetch.steps {
-        step_by(step, &words, &home).with_context(|| format!("fetch {} {}", peer.title, peer.version))?;
+        step_by(step, &words, &home).with_context(|| format!("cannot fetch {} {}", peer.title, peer.version))?;
     }
-    anyhow::ensure!(home.join(&fetch.proof).exists(), "{} was fetched without {}", peer.title, fetch.proof);
+    anyhow::ensure!(home.join(&fetch.proof).exists(), "the download of {} does not contain {}", peer.title, fetch.proof);
     Ok(home)
 }
 
@@ -73,18 +73,18 @@ fn on_path(program: &str) -> bool {
 
 /// Runs one command to its end; an error has the end of what it said.
 fn step_by(step: &[String], words: &Words, dir: &Path) -> anyhow::Result<()> {
-    let [program, arguments @ ..] = step else { bail!("an empty step") };
+    let [program, arguments @ ..] = step else { bail!("the broker definition has an empty step") };
     let output = Command::new(words.fill(program))
         .args(arguments.iter().map(|argument| words.fill(argument)))
         .current_dir(dir)
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("run {program}"))?;
+        .with_context(|| format!("cannot run {program}"))?;
     if !output.status.success() {
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said);
         let last: Vec<&str> = said.lines().rev().filter(|line| !line.trim().is_empty()).take(3).collect();
-        bail!("`{program}` ended with {}: {}", output.status, last.join(" | "));
+        bail!("`{program}` exited with {}: {}", output.status, last.join(" | "));
     }
     Ok(())
 }
@@ -107,10 +107,10 @@ impl Running {
     /// Starts `peer` in an empty folder named after `role` and waits until it is ready.
     pub(super) fn start(peer: &Peer, home: &Path, place: &Place, role: &str) -> anyhow::Result<Running> {
         let scratch = Scratch::new(&std::path::absolute(&place.data)?, role)
-            .with_context(|| format!("make room for {}", peer.title))?;
+            .with_context(|| format!("cannot create a data directory for {}", peer.title))?;
         let [run, data] = ["run", "data"].map(|name| scratch.path().join(name));
         for dir in [&run, &data] {
-            std::fs::create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
+            std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
         let (words, port) = words(peer, home, place, &run, &data)?;
         for (name, source) in &peer.start.files {
@@ -119,11 +119,11 @@ impl Running {
             std::fs::write(run.join(name), words.fill(&text))?;
         }
         for step in &peer.start.prepare {
-            step_by(step, &words, &run).with_context(|| format!("prepare {}", peer.title))?;
+            step_by(step, &words, &run).with_context(|| format!("cannot prepare {}", peer.title))?;
         }
         let log_path = place.logs.join(format!("{role}.log"));
         let log = File::options().create(true).append(true).open(&log_path)?;
-        let [program, arguments @ ..] = &peer.start.command[..] else { bail!("an empty command") };
+        let [program, arguments @ ..] = &peer.start.command[..] else { bail!("start.command is empty") };
         let mut command = Command::new(words.fill(program));
         command
             .args(arguments.iter().map(|argument| words.fill(argument)))
@@ -143,7 +143,7 @@ impl Running {
             .process_group(0);
         let begun = Instant::now();
         let child = spawn_on(&crate::load::cpus::listed(&place.cores), &mut command)
-            .with_context(|| format!("start {}", peer.title))?;
+            .with_context(|| format!("cannot start {}", peer.title))?;
         let mut running = Running {
             peer: peer.clone(),
             address: format!("127.0.0.1:{port}"),
@@ -155,7 +155,7 @@ impl Running {
         };
         running.await_ready(peer.start.ready_within.0).with_context(|| {
             let said = std::fs::read_to_string(&log_path).unwrap_or_default();
-            format!("{} did not become ready; it said: {}", peer.title, last_words(&said))
+            format!("{} did not become ready; last output: {}", peer.title, last_words(&said))
         })?;
         running.ready = begun.elapsed();
         Ok(running)
@@ -174,10 +174,10 @@ impl Running {
         let deadline = Instant::now() + within;
         while !answers(&self.address) {
             if let Some(status) = self.child.try_wait()? {
-                bail!("it ended with {status}");
+                bail!("the broker exited with {status}");
             }
             if Instant::now() > deadline {
-                bail!("no answer with a broker in it within {within:?}");
+                bail!("no Metadata response listed a broker within {within:?}");
             }
             std::thread::sleep(READY_POLL);
         }
@@ -198,7 +198,7 @@ impl Running {
             self.signal(Signal::CONT);
             self.asleep = false;
         }
-        self.await_ready(AWAKE_TIMEOUT).with_context(|| format!("{} after SIGCONT", self.peer.title))
+        self.await_ready(AWAKE_TIMEOUT).with_context(|| format!("{} did not respond after SIGCONT", self.peer.title))
     }
 
     /// Ends it in order, or after its time without.
@@ -227,9 +227,9 @@ fn words(peer: &Peer, home: &Path, place: &Place, run: &Path, data: &Path) -> an
     let held: Vec<TcpListener> = (0..3)
         .map(|_| TcpListener::bind("127.0.0.1:0"))
         .collect::<Result<_, _>>()
-        .context("find a free port")?;
+        .context("cannot find a free port")?;
     let ports: Vec<u16> = held.iter().map(|l| Ok(l.local_addr()?.port())).collect::<std::io::Result<_>>()?;
-    let exe = std::env::current_exe().context("find this binary")?;
+    let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
     let mut words = Words::default();
     words.set("here", peer.here.to_string_lossy());
     words.set("home", home.to_string_lossy());
@@ -252,10 +252,10 @@ fn spawn_on(cpus: &[u32], command: &mut Command) -> anyhow::Result<Child> {
     cpus.iter().for_each(|cpu| set.set(*cpu as usize));
     std::thread::scope(|scope| {
         let starter = scope.spawn(|| -> anyhow::Result<Child> {
-            rustix::thread::sched_setaffinity(None, &set).context("these CPUs may not be used")?;
+            rustix::thread::sched_setaffinity(None, &set).context("cannot pin the broker to the CPUs in --broker-cores")?;
             Ok(command.spawn()?)
         });
-        starter.join().map_err(|_| anyhow::anyhow!("the starting thread panicked"))?
+        starter.join().map_err(|_| anyhow::anyhow!("the thread that starts the broker panicked"))?
     })
 }
 

@@ -120,8 +120,8 @@ impl House<'_> {
             }
             let measured = self.slot(lane, pair, lane.row.duration.unwrap_or(duration))?;
             if let Some(why) = measured.report.as_ref().err().filter(|_| pair <= 1) {
-                let why = format!("{} gave no figure: {why}", lane.document.broker);
-                eprintln!("note    {why}; not tried again in this row");
+                let why = format!("{} produced no result: {why}", lane.document.broker);
+                eprintln!("note    {why}; skipping its remaining runs in this row");
                 rows.iter().for_each(|(index, _)| found.given_up[*index] = Some(why.clone()));
             }
             for (index, side) in rows {
@@ -194,7 +194,7 @@ impl House<'_> {
         let name = if pair == 0 { "unpinned".to_string() } else { format!("{pair:02}") };
         let folder = format!("{}/{name}-{}", lane.row.name, lane.side.word());
         let out = self.out.join(&folder);
-        eprintln!("slot    {folder}: {} {}", lane.document.broker, lane.document.mode);
+        eprintln!("run     {folder}: {} {}", lane.document.broker, lane.document.mode);
         let (mut tries, began, mut start_s) = (0, Instant::now(), 0.0);
         let (report, quiet, bytes_max) = loop {
             tries += 1;
@@ -211,7 +211,8 @@ impl House<'_> {
             let bytes = self.lab.rule.slot_bytes.0.min(self.watch.free().saturating_sub(RESERVE));
             if bytes < BYTES_MIN {
                 bail!(Precondition::new(format!(
-                    "the disk has {:.1} GiB free, too little for a slot; make room or name another disk with --data",
+                    "the disk has {:.1} GiB free, too little for a run; free some space or choose \
+                     another disk with --data",
                     quiet.free_bytes as f64 / (1u64 << 30) as f64
                 )));
             }
@@ -277,7 +278,7 @@ impl House<'_> {
         let quiet = measured.quiet;
         let mut notes = Vec::new();
         if !quiet.reached {
-            let what = if quiet.space_back { "the disk was not quiet" } else { "the space was not back" };
+            let what = if quiet.space_back { "the disk was not idle" } else { "disk space was not freed" };
             notes.push(format!("{what} after {:.0} s", quiet.seconds));
         }
         let (mut verdict, mut warm_up, mut values) = ("failed".to_string(), None, BTreeMap::new());
@@ -291,7 +292,7 @@ impl House<'_> {
                 warm_up = serde_json::from_value::<WarmUpFacts>(report["warm_up"].clone()).ok();
                 if let Some(warm_up) = warm_up.as_ref().filter(|w| w.end != WarmEnd::Agreed) {
                     notes.push(format!(
-                        "no two windows of its warm-up agreed within {} %; {} partitions had no record",
+                        "the warm-up did not stabilise within {} %; {} partitions had no record",
                         self.lab.rule.tolerance * 100.0,
                         warm_up.untouched
                     ));
@@ -327,7 +328,7 @@ fn faults(check: &Value) -> Option<String> {
     let count = |name: &str| check[name].as_u64().filter(|n| *n > 0).map(|n| format!("{n} {name}"));
     let found: Vec<String> =
         ["lost", "duplicate", "reordered", "corrupt"].into_iter().filter_map(count).collect();
-    (!found.is_empty()).then(|| format!("records that were acknowledged: {}", found.join(", ")))
+    (!found.is_empty()).then(|| format!("acknowledged records: {}", found.join(", ")))
 }
 
 /// Says that a slot came so near to what the generator reaches at all that it says as much about the generator.
@@ -336,7 +337,8 @@ fn generator_bound(report: &Value, ceiling_mb_per_s: f64) -> Option<String> {
     let share = rate("throughput").or_else(|| rate("throughput_read"))? / ceiling_mb_per_s;
     (share >= GENERATOR_SHARE_MAX).then(|| {
         format!(
-            "generator-bound: {:.0} % of the {ceiling_mb_per_s:.0} MB/s that the generator reaches on a broker that keeps nothing",
+            "generator-bound: {:.0} % of the {ceiling_mb_per_s:.0} MB/s that the generator reaches \
+             against a null broker",
             share * 100.0
         )
     })

@@ -30,7 +30,7 @@ const DURATION_S: u64 = 10;
 
 /// Ctrl-C.
 #[derive(Debug, thiserror::Error)]
-#[error("interrupted; the same command with the same --out goes on with the row that was not finished")]
+#[error("interrupted; to resume, repeat the command with the same --out")]
 pub struct Interrupted;
 
 /// Runs a comparison; returns its exit code.
@@ -45,7 +45,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     let (ours, theirs) = (peer(OURS)?, peer(&args.peer)?);
     let rows = lab.rows(args.full, &args.row).map_err(exit::Usage::because)?;
     let duration = args.duration.unwrap_or(Span(std::time::Duration::from_secs(DURATION_S)));
-    std::fs::create_dir_all(&args.data).with_context(|| format!("create {}", args.data.display()))?;
+    std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
     bench::disk::check(&args.data, 0)?;
     let machine = machine::fingerprint(&args.data);
     let started_unix_ms = u64::try_from(clock::wall_ms()).unwrap_or(0);
@@ -77,7 +77,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     };
     match crate::scratch::remove_abandoned(&place.data) {
         0 => {}
-        cleared => eprintln!("note    removed what {cleared} brokers of a killed comparison had left"),
+        cleared => eprintln!("note    removed leftover data of {cleared} brokers from a killed comparison"),
     }
     for (peer, home) in peers.values_mut() {
         *home = process::fetch(peer, &place)?;
@@ -128,7 +128,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
         save(&mut document, &lab, &done, &out)?;
     }
     if free_walks.iter().any(|walk| walk.len() > 0) {
-        eprintln!("unpin   one run of each side, the broker free to use every CPU");
+        eprintln!("unpin   one run of each side without CPU pinning");
         house.unpin();
     }
     for walk in free_walks.iter().filter(|walk| walk.len() > 0) {
@@ -152,7 +152,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     }
     let failed = slots().filter(|slot| slot.verdict == "failed").count();
     if failed > 0 {
-        eprintln!("ringlog: {failed} slots gave no report; their notes in versus.json say why");
+        eprintln!("ringlog: {failed} runs produced no report; see their notes in versus.json");
         return Ok(exit::FAILED);
     }
     Ok(0)
@@ -191,7 +191,8 @@ fn check_machine(earlier: Option<&Document>, hardware_id: &str) -> anyhow::Resul
     let other = earlier.map(|document| &document.machine.hardware_id).filter(|id| *id != hardware_id);
     match other {
         Some(id) => anyhow::bail!(
-            "this folder holds rows of another machine (hw-id {id}, this one is {hardware_id}): name another with --out"
+            "the output directory has results from another machine (hw-id {id}, this one is \
+             {hardware_id}): choose another with --out"
         ),
         None => Ok(()),
     }
@@ -222,8 +223,8 @@ fn save(
     }
     document.rows = rows;
     document::write(&out.join("versus.json"), document)?;
-    std::fs::write(out.join("index.html"), page::versus(document, out)).context("write the page")?;
-    std::fs::write(out.join("table.md"), table::markdown(document)).context("write the table")
+    std::fs::write(out.join("index.html"), page::versus(document, out)).context("cannot write the page")?;
+    std::fs::write(out.join("table.md"), table::markdown(document)).context("cannot write the table")
 }
 
 /// The command that measures one row again.

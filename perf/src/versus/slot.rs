@@ -104,13 +104,13 @@ impl Load<'_> {
 
     /// Runs it into `out` and returns its `report.json`. A run that was invalid is a result; one without a report is not.
     pub(super) fn run(&self, out: &Path, stop: &AtomicBool) -> anyhow::Result<Value> {
-        std::fs::create_dir_all(out).with_context(|| format!("create {}", out.display()))?;
+        std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let (log, document) = (File::create(out.join("bench.log"))?, out.join("report.json"));
         if document.exists() {
             // Of a try before: it must not pass for this one's.
-            std::fs::remove_file(&document).with_context(|| format!("remove {}", document.display()))?;
+            std::fs::remove_file(&document).with_context(|| format!("cannot remove {}", document.display()))?;
         }
-        let mut child = std::process::Command::new(std::env::current_exe().context("find this binary")?)
+        let mut child = std::process::Command::new(std::env::current_exe().context("cannot locate the ringlog executable")?)
             .args(self.arguments())
             .arg("--out")
             .arg(out)
@@ -120,7 +120,7 @@ impl Load<'_> {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
-            .context("start the load")?;
+            .context("cannot start the load")?;
         let warm = self.warm.map_or(Duration::ZERO, |rule| rule.warm_max.0);
         let deadline = Instant::now() + self.duration + warm + OVERTIME;
         let mut told = false;
@@ -138,17 +138,17 @@ impl Load<'_> {
             bail!(super::run::Interrupted);
         }
         if told {
-            bail!("the load did not end within its time");
+            bail!("the benchmark run timed out");
         }
         let text = std::fs::read_to_string(&document).map_err(|_| {
             let said = std::fs::read_to_string(out.join("bench.log")).unwrap_or_default();
-            anyhow::anyhow!("the load ended with {status} and no report; it said: {}", last_words(&said))
+            anyhow::anyhow!("the benchmark exited with {status} and wrote no report; last output: {}", last_words(&said))
         })?;
-        let report: Value = serde_json::from_str(&text).context("read the load's report")?;
+        let report: Value = serde_json::from_str(&text).context("cannot read the load's report")?;
         // Broken data is a result, whatever ended the load.
         if report["partial"] == true && report["verdict"] != "data_check_failed" {
             let reasons = report["validity"]["reasons"].as_array().and_then(|all| all.last()?.as_str());
-            bail!("the load broke off: {}", reasons.unwrap_or("it was interrupted"));
+            bail!("the benchmark run ended early: {}", reasons.unwrap_or("it was interrupted"));
         }
         Ok(report)
     }

@@ -13,16 +13,17 @@ pub(super) fn markdown(document: &Document) -> String {
     let unpinned = document.rows.iter().any(|row| !row.unpinned.is_empty());
     let (head, rule) = if unpinned { (" unpinned, one run each |", "---|") } else { ("", "") };
     let mut text = format!(
-        "| row | figure | {} | {} | times better (95 %) |{head} goal | `ringlog bench versus …` |\n|---|---|---|---|---|{rule}---|---|\n",
-        names.first().unwrap_or(&"ours"),
-        names.get(1).unwrap_or(&"beside it")
+        "| row | metric | {} | {} | times better (95 %) |{head} goal | `ringlog bench versus …` \
+         |\n|---|---|---|---|---|{rule}---|---|\n",
+        names.first().unwrap_or(&"Ringlog"),
+        names.get(1).unwrap_or(&"baseline")
     );
     for row in &document.rows {
         let command = row.command.strip_prefix("ringlog bench versus ").unwrap_or(&row.command);
         let verdicts: Vec<&str> = row.goals.iter().map(|goal| goal.word()).collect();
         let goal = if verdicts.is_empty() { "-".to_string() } else { verdicts.join(", ") };
         if row.results.is_empty() {
-            let why = row.not_measured.as_deref().unwrap_or("no slots");
+            let why = row.not_measured.as_deref().unwrap_or("no runs");
             let none = if unpinned { " - |" } else { "" };
             text.push_str(&format!("| {} | {why} | - | - | - |{none} {goal} | `{command}` |\n", row.title));
         }
@@ -73,7 +74,7 @@ fn with_mode(value: String, row: &RowDocument, side: Side, show: bool) -> String
     } else {
         return format!("{value} ({})", document.mode);
     };
-    format!("{value} (ours, {apart})")
+    format!("{value} (Ringlog, {apart})")
 }
 
 /// How many times better, and between what; `-` where no pair has both figures.
@@ -104,7 +105,7 @@ pub(super) fn print(row: &RowDocument) {
     if let Some(theirs) = row.theirs.as_ref().filter(|_| !row.results.is_empty()) {
         let (screen, rows) = (Screen::output(), row.compared());
         let sides = if theirs.broker == row.ours.broker {
-            ["ours", "beside it"]
+            ["Ringlog", "baseline"]
         } else {
             [&*row.ours.broker, &*theirs.broker]
         };
@@ -124,9 +125,10 @@ fn time(row: &RowDocument) -> String {
     let mut sum = SlotTime::default();
     row.slots.iter().for_each(|slot| sum.add(&slot.time));
     let shared = row.slots.iter().filter(|slot| !slot.folder.starts_with(&format!("{}/", row.name))).count();
-    let shared = if shared == 0 { String::new() } else { format!(", {shared} of them another row's too") };
+    let shared = if shared == 0 { String::new() } else { format!(", {shared} shared with another row") };
     format!(
-        "time {:.0} s in {} slots{shared}: {:.0} measured, {:.0} warming up, {:.0} settling, {:.0} starting brokers, {:.0} else",
+        "time {:.0} s in {} runs{shared}: {:.0} measured, {:.0} warming up, {:.0} waiting for the disk, \
+         {:.0} starting brokers, {:.0} other",
         sum.seconds(),
         row.slots.len(),
         sum.measured_s,
@@ -139,10 +141,10 @@ fn time(row: &RowDocument) -> String {
 
 /// What came of the runs without pinning.
 pub(super) fn print_unpinned(row: &RowDocument) {
-    println!("row     {}: {}, nothing pinned, one run each", row.name, row.title);
+    println!("row     {}: {}, unpinned, one run each", row.name, row.title);
     for result in &row.results {
         println!(
-            "        {:<28} ours and beside {} {}",
+            "        {:<28} Ringlog and baseline: {} {}",
             result.label,
             both_unpinned(row, result),
             result.unit

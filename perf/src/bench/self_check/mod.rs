@@ -1,7 +1,8 @@
-//! `ringlog bench self-check`: the lab proves itself before it judges others. A broker of our own is
-//! stopped (SIGSTOP) in the middle of an open loop at a fixed rate; the percentiles must be those
-//! that rate, window and the measured length of the stop demand. Beside them stands what tools that
-//! average percentiles, and tools that count from the actual send, would have said of the same run.
+//! `ringlog bench self-check`: verifies that the benchmark measures latency correctly.
+//!
+//! The check pauses a local broker with SIGSTOP during a fixed-rate, open-loop run. The measured percentiles must
+//! match those that `arithmetic` calculates from the run's duration and the length of the pause. For comparison, the
+//! output also shows two flawed methods: averaging percentiles, and measuring from the actual send.
 
 mod arithmetic;
 
@@ -49,13 +50,13 @@ pub struct SelfCheckArgs {
     /// Records per second, evenly spaced
     #[arg(long, value_name = "N", default_value_t = 10_000.0)]
     pub rate: f64,
-    /// Length of the measured window
+    /// How long to measure
     #[arg(long, value_name = "TIME", default_value = "30s")]
     pub duration: Span,
-    /// How long the broker stands still in it
+    /// How long to pause the broker
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub stop: Span,
-    /// Where the broker keeps its data while it lasts [default: as of `ringlog bench`]
+    /// Directory for the broker's temporary data [default: same as `ringlog bench`]
     #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true)]
     pub data: PathBuf,
     /// Print JSON instead of the table
@@ -90,16 +91,17 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
         if demanded(q, window, stop).is_none() {
             let least = window.mul_f64(1.0 - q);
             let reason =
-                format!("a stop of {stop:?} does not show at {name} of {window:?}: it takes {least:?}");
+                format!("--stop {stop:?} is too short to affect {name} in a run of {window:?}; it must exceed \
+                     {least:?}");
             return Err(exit::Usage::new(reason).into());
         }
     }
     if stop > window / 3 {
-        return Err(exit::Usage::new("--stop may be a third of --duration at most").into());
+        return Err(exit::Usage::new("--stop must be at most a third of --duration").into());
     }
     let (outcome, stopped) = observe(args)?;
     if let Some(failure) = &outcome.failure {
-        eprintln!("ringlog: the run broke: {failure}");
+        eprintln!("ringlog: the run failed: {failure}");
         return Ok(exit::of_load(failure));
     }
     if outcome.interrupted {
@@ -147,13 +149,13 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     plan.check().map_err(exit::Usage::because)?;
     let cpus = usable_cpus();
     plan.core = cpus.get(1).copied();
-    std::fs::create_dir_all(&args.data).with_context(|| format!("create {}", args.data.display()))?;
+    std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
     let place = Scratch::new(&args.data, "self-check")?;
     disk::check(place.path(), disk::disk_bytes(&plan, &[]))?;
     let core = cpus.first().copied().unwrap_or(0).to_string();
     let broker = Broker::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;
     plan.brokers = vec![broker.address.clone()];
-    let pid = i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("a process id")?;
+    let pid = i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
 
     let stop = crate::stop::on_signal()?;
     let (begun, begins) = channel();
@@ -178,31 +180,31 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
         Err(_) => None,
     };
     let outcome = generator.join().map_err(|_| anyhow::anyhow!("the generator panicked"))??;
-    broker.stop().context("after the run")?;
+    broker.stop().context("cleanup failed after the run")?;
     Ok((outcome, stopped.unwrap_or_default()))
 }
 
 /// Stops the process for that long; returns how long it really stood still.
 fn stand_still(pid: Pid, length: Duration) -> anyhow::Result<Duration> {
-    kill_process(pid, Signal::STOP).context("stop the broker")?;
+    kill_process(pid, Signal::STOP).context("cannot pause the broker")?;
     let asked = Instant::now();
     let stat = format!("/proc/{}/stat", pid.as_raw_nonzero());
     let stands = || std::fs::read_to_string(&stat).is_ok_and(|stat| stat.contains(") T "));
     while !stands() {
-        ensure!(asked.elapsed() < STANDSTILL_MAX, "the broker was stopped but does not stand still");
+        ensure!(asked.elapsed() < STANDSTILL_MAX, "the broker did not pause after SIGSTOP");
         std::hint::spin_loop();
     }
     let begun = Instant::now();
     std::thread::sleep(length);
     let stopped = begun.elapsed();
-    kill_process(pid, Signal::CONT).context("let the broker go on")?;
+    kill_process(pid, Signal::CONT).context("cannot resume the broker")?;
     Ok(stopped)
 }
 
 fn print(proof: &Proof) {
     let ms = |us: f64| units::milliseconds((us * 1e3) as u64);
     println!(
-        "stop    {:.3} s within {:.0} s at {} records/s, evenly spaced · {} samples",
+        "pause   {:.3} s within {:.0} s at {} records/s, evenly spaced · {} samples",
         proof.stop_s,
         proof.window_s,
         units::grouped(proof.records_per_s as u64),
@@ -210,7 +212,7 @@ fn print(proof: &Proof) {
     );
     println!(
         "{:8}{:>10}{:>12}{:>9}{:>12}{:>13}",
-        "(ms)", "demanded", "lab", "error", "averaged", "actual send"
+        "(ms)", "expected", "measured", "error", "averaged", "actual send"
     );
     for row in &proof.rows {
         println!(
@@ -223,21 +225,21 @@ fn print(proof: &Proof) {
             ms(row.actual_send_us)
         );
     }
-    println!(" demanded     by arithmetic: stop - (1 - q) x window, from the stop as it really was");
-    println!(" lab          from the planned send, every sample in one histogram");
+    println!(" expected     calculated from the actual pause: pause - (1 - q) x duration");
+    println!(" measured     from the scheduled send, with every sample in one histogram");
     println!(
-        " averaged     the mean of each second's percentile: the one bad second disappears among the good"
+        " averaged     the mean of per-second percentiles, which hides a single bad second"
     );
     println!(
-        " actual send  from when the request left: what was due meanwhile but never sent does not count"
+        " actual send  from the actual send, which omits the time that records waited to be sent"
     );
-    println!(" largest response {} ms, outside the stop {} ms", ms(proof.max_us), ms(proof.elsewhere_max_us));
+    println!(" slowest response {} ms, outside the pause {} ms", ms(proof.max_us), ms(proof.elsewhere_max_us));
     let least = proof.rows.iter().map(|row| row.demanded_us).fold(f64::MAX, f64::min);
     if !proof.holds && proof.elsewhere_max_us > TOLERANCE * least {
         println!(
-            " the machine itself was that late outside the stop: something else had it; check again alone"
+            " latency was also high outside the pause; repeat the check on an idle machine"
         );
     }
-    let verdict = if proof.holds { "HOLDS" } else { "DOES NOT HOLD" };
-    println!(" {verdict}: the lab must be within {:.0} % of arithmetic", TOLERANCE * 100.0);
+    let verdict = if proof.holds { "PASSED" } else { "FAILED" };
+    println!(" {verdict}: measured values must be within {:.0} % of the expected values", TOLERANCE * 100.0);
 }

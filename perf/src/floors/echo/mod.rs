@@ -1,15 +1,14 @@
-//! Durable echo: receive records, write them into a file that was written before, `fdatasync`,
-//! reply. No protocol, no checksum, no copy that the kernel does not make: the least that any broker
-//! must do whose acknowledgement means *on disk*.
+//! Durable echo: a minimal server that receives records, writes them to a pre-written file, calls `fdatasync` and
+//! replies. It has no protocol, checksums or user-space copies, so it does the least work that any durable broker must.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `server` | one thread: whatever has arrived becomes one write and one flush, then all of it is answered |
-//! | `pipeline` | two threads on one core: while one flushes, the other receives |
-//! | `client` | one request at a time, records at a given rate (open loop), or as fast as they are answered |
+//! | `server` | Single-threaded server: one write and one flush for all pending records |
+//! | `pipeline` | Server with two threads on one core: one receives while the other flushes |
+//! | `client` | Sends one request at a time, at a given rate, or at full speed |
 //!
-//! On the wire a record is `record_bytes` bytes of anything, its reply 8 bytes; replies come in the
-//! order of records, so neither needs a name.
+//! A request is `record_bytes` arbitrary bytes and a reply is 8 bytes. Replies are sent in request order, so they need
+//! no correlation ID.
 
 mod client;
 mod pipeline;

@@ -1,16 +1,17 @@
-//! A broker that keeps nothing durable: `ringlog bench null` shows with it what the generator itself
-//! can do. It answers at the least cost that a broker can have: one thread, no disk, no checksum, no
-//! lock; a produce is acknowledged when it is read, a fetch is answered from memory without a copy.
+//! The null broker, which `ringlog bench null` uses to measure the load generator's own limit. It does as little as
+//! possible: it runs on one thread without disk I/O, checksums or locks, acknowledges a produce request as soon as it
+//! is read, and serves fetches from memory without copying.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `answer` | requests → answers |
-//! | `state` | topics and what is kept of them |
-//! | `connection` | bytes in, bytes out, a fetch that waits |
+//! | `handlers` | Request handlers |
+//! | `state` | Topics and their in-memory logs |
+//! | `connection` | Socket buffers and delayed fetches |
 //!
-//! Invariants: answers leave in the order of requests; what is kept never exceeds
-//! [`KEEP_BYTES_MAX`] (the oldest goes, and a reader that is slower than that is told so); a
-//! connection that does not read its answers is not read from.
+//! Invariants:
+//! - Responses are sent in request order.
+//! - At most [`KEEP_BYTES_MAX`] is retained. The oldest batches are dropped, and fetching them returns an error.
+//! - The broker stops reading from a client that does not read its responses.
 
 mod answer;
 mod connection;

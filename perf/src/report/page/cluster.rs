@@ -25,7 +25,7 @@ pub(super) fn cluster(document: &Document) -> String {
             row("one replica", "cluster.replication.without", &both.without),
         )
     });
-    format!("<section>\n<h2>Several brokers</h2>\n<ul>{lines}</ul>\n{table}</section>\n")
+    format!("<section>\n<h2>Cluster</h2>\n<ul>{lines}</ul>\n{table}</section>\n")
 }
 
 fn row(name: &str, key: &str, side: &Side) -> String {

@@ -134,9 +134,10 @@ fn verdict(document: &ComparisonDocument) -> String {
     let lines: Vec<Line> = document.metrics.iter().enumerate().map(line).collect();
     let heads = Heads { name: "metric", sides: ["A", "B"], says: Says::Change, more: &[] };
     format!(
-        "<section>\n<h2>Verdict</h2>\n<p class=\"lead\">B over A: the median of the pairs' ratios (dot), its 95 % \
-         interval (line), each pair (tick) and the machine's own noise (shade): {}. Bold metrics were declared up front \
-         and decide; the others are exploratory.</p>\n<figure class=\"broad\">{}</figure>\n{}</section>\n",
+        "<section>\n<h2>Verdict</h2>\n<p class=\"lead\">Ratio of B to A: the median over all pairs \
+         (dot), its 95 % confidence interval (line), each pair (tick) and the noise floor (shaded). \
+         Noise floor: {}. The primary metrics, in bold, determine the verdict; the others are \
+         informational.</p>\n<figure class=\"broad\">{}</figure>\n{}</section>\n",
         escaped(&document.noise.source),
         ratios::drawing(&lines, heads.says),
         ratios::table(&lines, heads)
@@ -168,9 +169,9 @@ fn percentiles(a: &Side, b: &Side) -> String {
         return String::new();
     }
     format!(
-        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">Bold: all runs of a side merged into one \
-         histogram. Thin: each run. The shade lies between the fastest and the slowest run: where the shades overlap, \
-         single runs cannot tell the sides apart.</p>\n{figures}</section>\n"
+        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">Bold lines merge all runs of a \
+         side; thin lines are single runs. Shading spans the fastest to the slowest run. Where the \
+         shaded areas overlap, a single run cannot distinguish the sides.</p>\n{figures}</section>\n"
     )
 }
 
@@ -202,8 +203,8 @@ fn timelines(a: &Side, b: &Side) -> String {
         return panels;
     }
     format!(
-        "<section>\n<h2>Over time</h2>\n<p class=\"lead\">Each run from the start of its window; one line per run.</p>\n\
-         {panels}</section>\n"
+        "<section>\n<h2>Over time</h2>\n<p class=\"lead\">One line per run, from the start of its \
+         measurement.</p>\n{panels}</section>\n"
     )
 }
 
@@ -219,8 +220,8 @@ fn heat(a: &Side, b: &Side) -> String {
         format!("<figure class=\"map\">{}</figure>\n", heatmap(intervals, &[], &title, of, scale))
     };
     format!(
-        "<section>\n<h2>Every request</h2>\n<p class=\"lead\">All runs of a side over the time of their windows; both \
-         maps share their scales.</p>\n{}{}</section>\n",
+        "<section>\n<h2>Latency heat map</h2>\n<p class=\"lead\">Each map merges all runs of one side. \
+         Both maps use the same scales.</p>\n{}{}</section>\n",
         map("A", cut_a),
         map("B", cut_b)
     )
@@ -228,8 +229,8 @@ fn heat(a: &Side, b: &Side) -> String {
 
 fn differences(document: &ComparisonDocument) -> String {
     if document.differences.is_empty() {
-        return "<section>\n<h2>What differs</h2>\n<p class=\"lead\">No setting and no fact of broker or machine differs \
-                between the sides.</p>\n</section>\n"
+        return "<section>\n<h2>Differences</h2>\n<p class=\"lead\">Both sides have the same settings, broker \
+             and machine.</p>\n</section>\n"
             .to_string();
     }
     let mut rows = String::new();
@@ -246,9 +247,10 @@ fn differences(document: &ComparisonDocument) -> String {
     let more = document.differences.len().saturating_sub(LINES_SHOWN_MAX);
     let more = if more == 0 { String::new() } else { format!(" {more} more are in the JSON.") };
     format!(
-        "<section>\n<h2>What differs</h2>\n<p class=\"lead\">Settings and facts that are not the same on both \
-         sides.{more}</p>\n<div class=\"card\"><table>\n<thead><tr><th>name</th><th>A</th><th>B</th></tr></thead>\n\
-         <tbody>\n{rows}</tbody>\n</table></div>\n</section>\n"
+        "<section>\n<h2>Differences</h2>\n<p class=\"lead\">Settings and broker or machine properties \
+         that differ between the sides.{more}</p>\n<div class=\"card\"><table>\n\
+         <thead><tr><th>name</th><th>A</th><th>B</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
+         </table></div>\n</section>\n"
     )
 }
 
@@ -261,13 +263,13 @@ fn reproduce(document: &ComparisonDocument, a: &Side, b: &Side, here: &Path) -> 
         side.runs.iter().zip(&side.dirs).take(LINES_SHOWN_MAX).map(link).collect::<Vec<_>>().join(", ")
     };
     let json = if here.join(JSON).is_file() {
-        format!(" Every figure: {}.", facts::file(JSON))
+        format!(" Full results: {}.", facts::file(JSON))
     } else {
         String::new()
     };
     format!(
-        "<section>\n<h2>Compare again</h2>\n<p class=\"lead\">Each run has a page of its own. A: {}. B: {}.{json}</p>\n\
-         <pre>{}</pre>\n</section>\n",
+        "<section>\n<h2>Compare again</h2>\n<p class=\"lead\">Each run has its own report. A: {}. B: \
+         {}.{json}</p>\n<pre>{}</pre>\n</section>\n",
         runs(a),
         runs(b),
         facts::command(&document.command_line)
@@ -276,12 +278,18 @@ fn reproduce(document: &ComparisonDocument, a: &Side, b: &Side, here: &Path) -> 
 
 fn method(document: &ComparisonDocument) -> String {
     let entries = [
-        ("A run is one sample", "Requests of one run are not independent of each other, so only whole runs are counted. Runs are paired in order of time, and of each pair the ratio is taken: a drift of the machine that both share cancels out.".to_string()),
-        ("Interval", "A bootstrap over pairs, 10,000 draws from a fixed seed, its levels widened for few pairs. With five pairs it is their range.".to_string()),
-        ("Finding", "Faster or slower only when the interval excludes equality and the median lies beyond the noise floor. Otherwise no change was found, and the smallest change that could have been seen is named.".to_string()),
-        ("Noise floor", format!("What equal runs on this machine come to lie apart: {}.", document.noise.source)),
-        ("Merged", "Percentiles of a side come from one histogram into which every sample of every run went. Percentiles are never averaged; the table's A and B are medians over runs.".to_string()),
-        ("Nothing dropped", "An invalid run stays in and is named. A figure whose samples do not carry it leaves its pair out, and that is said.".to_string()),
+        ("A run is one sample", "Requests within a run are not independent, so each run counts as one sample. Runs are paired \
+             chronologically and compared as ratios, which cancels drift that affects both runs of a pair.".to_string()),
+        ("Interval", "A bootstrap confidence interval over pairs, from 10,000 resamples with a fixed seed, widened \
+             for small samples. With five pairs it equals their range.".to_string()),
+        ("Finding", "B is faster or slower only if the interval excludes a ratio of 1 and the median change exceeds \
+             the noise floor. Otherwise the report shows the detection limit: the smallest change that these \
+             runs could have detected.".to_string()),
+        ("Noise floor", format!("The variation between identical runs on this machine. Source: {}.", document.noise.source)),
+        ("Merged", "A side's percentile curve comes from one histogram of all samples from all its runs. \
+             Percentiles are never averaged. Columns A and B of the table are medians over runs.".to_string()),
+        ("Invalid runs", "Invalid runs are included and listed. A pair with too few samples for a metric is excluded from \
+             that metric, with a note.".to_string()),
     ];
     facts::explained("How the verdict was reached", &entries)
 }

@@ -17,9 +17,9 @@ const FLUSH: (&str, &str) = ("produce", "flush");
 pub(super) fn disk(document: &Document) -> String {
     let Some(disk) = &document.disk else { return String::new() };
     format!(
-        "<section>\n<h2>Disk</h2>\n<p class=\"lead\">What <code>{}</code> did in the window, by the kernel's counters: the \
-         whole disk, whoever used it, and what the broker's own process caused. Times are means, from the request to the \
-         kernel to its completion.</p>\n{}{}</section>\n",
+        "<section>\n<h2>Disk</h2>\n<p class=\"lead\">Kernel I/O counters for <code>{}</code> during the \
+         measurement. They cover all processes; the broker's part is shown separately. Times are means \
+         from submission to completion.</p>\n{}{}</section>\n",
         escaped(&disk.device),
         panels(&disk.intervals),
         table(document, disk),
@@ -42,9 +42,9 @@ fn panels(intervals: &[DiskInterval]) -> String {
         line("s2", "flushes", &|i| per_s(i.work.flushes, i.length_s)),
         line("s3 dashed", "reads", &|i| per_s(i.work.reads, i.length_s)),
     ];
-    let queue = [line("s1", "under way", &|i| i.work.queue_depth)];
+    let queue = [line("s1", "in flight", &|i| i.work.queue_depth)];
     let end = shown.last().map_or(0.0, |last| last.start_s + last.length_s);
-    [("MB/s on the disk", &bytes[..]), ("requests a second", &requests), ("queue depth, mean", &queue)]
+    [("MB/s on the disk", &bytes[..]), ("requests per second", &requests), ("queue depth, mean", &queue)]
         .iter()
         .map(|(name, lines)| timeline::plain(name, lines, end))
         .filter(|panel| !panel.is_empty())
@@ -61,7 +61,7 @@ fn table(document: &Document, disk: &DiskUse) -> String {
     let count = |key: &str, count: u64| {
         let rate = units::significant(per_s(count, s));
         format!(
-            "{} <small>{rate} a second</small>",
+            "{} <small>{rate} per second</small>",
             figure(&format!("disk.{key}"), count, &units::grouped(count))
         )
     };
@@ -85,7 +85,7 @@ fn table(document: &Document, disk: &DiskUse) -> String {
             own("broker_read_bytes", disk.broker_read_bytes),
         ),
         (
-            "Cache flushed",
+            "Cache flushes",
             "–".to_string(),
             count("flushes", work.flushes),
             mean("flush_us", work.flush_us),
@@ -107,9 +107,10 @@ fn table(document: &Document, disk: &DiskUse) -> String {
         )
     });
     format!(
-        "<div class=\"card\"><table>\n<thead><tr><th>{} s</th><th class=\"num\">bytes</th><th class=\"num\">requests</th>\
-         <th class=\"num\">mean time</th><th class=\"num\">of these, the broker</th></tr></thead>\n<tbody>\n{cells}</tbody>\n</table></div>\n\
-         <p class=\"lead below\">{} requests were under way in the mean, at least one for {} of the time.{amplification}</p>\n",
+        "<div class=\"card\"><table>\n<thead><tr><th>{} s</th><th class=\"num\">bytes</th><th \
+         class=\"num\">requests</th><th class=\"num\">mean time</th><th class=\"num\">broker \
+         only</th></tr></thead>\n<tbody>\n{cells}</tbody>\n</table></div>\n<p class=\"lead below\">The \
+         mean queue depth was {}, and the disk was busy {} of the time.{amplification}</p>\n",
         units::significant_trimmed(s),
         figure("disk.queue_depth", work.queue_depth, &units::significant(work.queue_depth)),
         figure("disk.busy_share", work.busy_share, &units::percent(work.busy_share)),
@@ -131,5 +132,5 @@ fn seen_by_broker(document: &Document) -> String {
             us.map(|us| format!("{name} {}", figure(&key, us, &latency(us))))
         })
         .collect();
-    format!("<small>its flush stage</small>{}", shown.join(" · "))
+    format!("<small>flush stage</small>{}", shown.join(" · "))
 }

@@ -25,13 +25,13 @@ pub(super) fn settings(document: &Document) -> String {
     let shown = &document.settings[..document.settings.len().min(SETTINGS_SHOWN_MAX)];
     let (left, right) = shown.split_at(shown.len().div_ceil(2));
     let more = if shown.len() < document.settings.len() {
-        " Not all fit here; report.json has the rest."
+        " See report.json for the full list."
     } else {
         ""
     };
     format!(
-        "<section>\n<h2>Settings</h2>\n<p class=\"lead\">What was in effect and where it came from; bold is what \
-         somebody chose.{more}</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
+        "<section>\n<h2>Settings</h2>\n<p class=\"lead\">Effective settings and their sources. \
+         Explicitly set values are bold.{more}</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
         setting_table(left),
         setting_table(right)
     )
@@ -71,8 +71,8 @@ pub(super) fn shortened(value: &str, characters_max: usize) -> String {
 /// Broker and machine, side by side.
 pub(super) fn machine(document: &Document) -> String {
     format!(
-        "<section>\n<h2>Broker and machine</h2>\n<p class=\"lead\">Two runs may be compared when their hardware id \
-         is equal.</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
+        "<section>\n<h2>Broker and machine</h2>\n<p class=\"lead\">Runs are comparable if they have the \
+         same hardware id.</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
         fact_table(&broker_facts(document)),
         fact_table(&machine_facts(&document.machine))
     )
@@ -103,7 +103,7 @@ fn broker_facts(document: &Document) -> Vec<Fact> {
     }
     if let Some(ready) = broker.ready_ms {
         facts.push((
-            "Ready after",
+            "Startup time",
             format!("{} ms", figure("broker.ready_ms", ready, &units::significant(ready))),
         ));
     }
@@ -112,7 +112,7 @@ fn broker_facts(document: &Document) -> Vec<Fact> {
             .push(("CPU time", format!("{} s", figure("broker.cpu_seconds", cpu, &units::significant(cpu)))));
         let gigabytes = document.throughput.bytes as f64 / 1e9;
         if gigabytes > 0.0 {
-            facts.push(("CPU per GB in", format!("{} s", units::significant(cpu / gigabytes))));
+            facts.push(("CPU per GB produced", format!("{} s", units::significant(cpu / gigabytes))));
         }
     }
     if let Some(rss) = broker.rss_bytes_max {
@@ -174,8 +174,9 @@ pub(super) fn reproduce(document: &Document, latency: &LatencySet) -> String {
     let texts =
         if texts.is_empty() { String::new() } else { format!(", {} (percentiles)", texts.join(", ")) };
     format!(
-        "<section>\n<h2>Run it again</h2>\n<p class=\"lead\">Seed {} fixes arrivals, sizes and payloads. Beside this page: \
-         {} (every figure), {} (every interval's histograms){texts}.</p>\n<pre>{}</pre>\n</section>\n",
+        "<section>\n<h2>Run it again</h2>\n<p class=\"lead\">Seed {} determines arrival times, sizes and \
+         payloads. Data files: {} (full results), {} (histograms per interval){texts}.</p>\n\
+         <pre>{}</pre>\n</section>\n",
         document.load.seed,
         file("report.json"),
         file("latency.hlog"),
@@ -201,14 +202,23 @@ pub(super) fn command(line: &str) -> String {
 pub(super) fn method(document: &Document) -> String {
     let beyond = SAMPLES_BEYOND_MIN;
     let entries = [
-        ("Response time", "From the moment the plan says a record should leave to its acknowledgement. A generator or broker that falls behind makes it grow, so a stall counts for everyone who would have been waiting.".to_string()),
-        ("Service time", "From the moment the request really left to its acknowledgement: the time the broker itself took. The distance between the two curves is queueing.".to_string()),
-        ("End to end", "From the planned send to the consumer that holds the record, on one machine's monotonic clock.".to_string()),
-        ("Percentiles", format!("Read from one histogram per question (nanoseconds, three significant digits) into which every sample went. Histograms are merged, percentiles never averaged. A percentile with fewer than {beyond} samples beyond it is not printed.")),
-        ("Throughput", "Bytes of keys and values over wall clock of the measured window, warm-up left out. MB is 10⁶ bytes, MiB is 2²⁰.".to_string()),
+        ("Response time", "Time from a record's scheduled send to its acknowledgement. It includes any wait to be sent, so \
+             a stall counts for every record that it delays.".to_string()),
+        ("Service time", "Time from the actual send of a request to its acknowledgement. The gap between response time \
+             and service time is queueing in the client.".to_string()),
+        ("End to end", "Time from a record's scheduled send until a consumer receives it, measured on one machine's \
+             monotonic clock.".to_string()),
+        ("Percentiles", format!("Each latency metric has one histogram of all its samples (nanoseconds, three significant \
+             digits). Histograms are merged; percentiles are never averaged. A percentile with fewer than \
+             {beyond} samples above it is omitted.")),
+        ("Throughput", "Bytes of keys and values divided by elapsed time, excluding the warm-up. MB is 10⁶ bytes, MiB \
+             is 2²⁰.".to_string()),
         ("Durability", durability_words(document)),
-        ("Data check", "Each record carries its producer, sequence and checksum. Whatever was acknowledged must be read once, in order, unchanged, warm-up included.".to_string()),
-        ("Validity", "A run counts only when sends left on time, the planned rate was reached and no request failed. Otherwise it says INVALID and the exit code is 6.".to_string()),
+        ("Data check", "Each record carries its producer and sequence number, and each batch a checksum. Every consumer \
+             group must read every acknowledged record exactly once, in order and unchanged, including \
+             warm-up records.".to_string()),
+        ("Validity", "A run is valid only if records were sent on schedule, the planned rate was reached, CPU steal \
+             time was low and no request failed. Otherwise it is marked INVALID and the exit code is 6.".to_string()),
     ];
     explained("How each number was computed", &entries)
 }
@@ -238,13 +248,14 @@ fn durability_words(document: &Document) -> String {
     use crate::report::data::DurabilityMode;
     let meaning = match document.durability.mode {
         DurabilityMode::Flushed { .. } => {
-            "an acknowledged record had been written and flushed to the device before its acknowledgement left."
+            "records were flushed to disk before they were acknowledged."
         }
         DurabilityMode::Relaxed { .. } => {
-            "a record was acknowledged once written; flushes followed later. It survives a killed broker, not a power cut."
+            "records were acknowledged once written and flushed later. They survive a broker crash but \
+             not a power loss."
         }
         DurabilityMode::Unknown { .. } => {
-            "the broker is not ours; what its acknowledgement rests on was not seen."
+            "the benchmark cannot tell whether this external broker flushes before acknowledging."
         }
     };
     format!("{}: {meaning}", document.durability.label)

@@ -14,7 +14,7 @@ const ROWS_SHOWN_MAX: usize = 60;
 pub(super) fn floors(document: &Document) -> String {
     let Some(floors) = &document.floors else { return String::new() };
     format!(
-        "<section>\n<h2>Share of the machine's limits</h2>\n<p class=\"lead\">{}</p>\n{}{}</section>\n",
+        "<section>\n<h2>Hardware limits</h2>\n<p class=\"lead\">{}</p>\n{}{}</section>\n",
         lead(floors),
         shares(&document.share_of_floor),
         table(floors)
@@ -24,12 +24,12 @@ pub(super) fn floors(document: &Document) -> String {
 fn lead(floors: &Floors) -> String {
     let when = match floors.source {
         FloorsSource::AroundTheRun => "right before and right after the load, on the same disk and cores",
-        FloorsSource::Alone => "by themselves",
+        FloorsSource::Alone => "separately",
         FloorsSource::File => "at another time and read from a file",
     };
     format!(
-        "A floor is what plain system calls reach without a broker, measured {when} ({} s). Nothing durable can be \
-         faster than the floor that binds it.",
+        "A floor is a hardware limit, measured with plain system calls and no broker. These floors were \
+         measured {when} ({} s). No durable broker can be faster than the tightest one.",
         units::significant_trimmed(floors.seconds)
     )
 }
@@ -58,9 +58,10 @@ fn shares(shares: &[Share]) -> String {
         );
     }
     format!(
-        "<div class=\"card\"><table>\n<thead><tr><th>figure</th><th class=\"num\">this run</th><th>floor</th>\
-         <th class=\"num\">limit</th><th class=\"num\">ratio</th><th colspan=\"2\">share reached (bold: the floor \
-         that binds)</th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n"
+        "<div class=\"card\"><table>\n<thead><tr><th>metric</th><th class=\"num\">this \
+         run</th><th>floor</th><th class=\"num\">limit</th><th class=\"num\">ratio</th><th \
+         colspan=\"2\">share reached (bold: tightest floor)</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
+         </table></div>\n"
     )
 }
 
@@ -81,9 +82,9 @@ fn table(floors: &Floors) -> String {
         );
     }
     format!(
-        "<details><summary>All floors of this machine</summary>\n<div class=\"card\"><table>\n<thead><tr><th>floor</th>\
-         <th class=\"num\">value</th><th class=\"num\">pass by pass</th><th class=\"num\">p99</th></tr></thead>\n\
-         <tbody>\n{rows}</tbody>\n</table></div></details>\n"
+        "<details><summary>All floors of this machine</summary>\n<div class=\"card\"><table>\n\
+         <thead><tr><th>floor</th><th class=\"num\">value</th><th class=\"num\">per pass</th><th \
+         class=\"num\">p99</th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div></details>\n"
     )
 }
 

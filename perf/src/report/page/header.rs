@@ -77,23 +77,22 @@ fn verdict(out: &mut String, document: &Document) {
     if let Some(share) = validity.generator_ceiling_share.filter(|_| validity.generator_bound) {
         let _ = write!(
             out,
-            " <strong>Generator-bound</strong>: {} of what the generator reaches on a broker that keeps nothing, so the \
-             figures say as much about the generator.",
+            " <strong>Generator-bound</strong>: the run reached {} of the load generator's maximum \
+             against a null broker, so the generator may be limiting the results.",
             figure("validity.generator_ceiling_share", share, &units::percent(share))
         );
     }
     if let (Some(steal), Some(others)) = (validity.steal_share, validity.others_share) {
         let _ = write!(
             out,
-            " {}Beside broker and generator {} of the CPU time was used by others, the kernel's own threads among them; the \
-             host took {}.",
+            " {}Other processes and kernel threads used {} of the CPU time. CPU steal time was {}.",
             if others >= OTHERS_SHARE_MAX { "<strong>Disturbed</strong>: " } else { "" },
             figure("validity.others_share", others, &share(others)),
             figure("validity.steal_share", steal, &share(steal)),
         );
     }
     if document.partial {
-        out.push_str(" The run was interrupted: the figures cover what was measured until then.");
+        out.push_str(" The run was interrupted, so the results are partial.");
     }
     if !document.validity.reasons.is_empty() {
         out.push_str("<ul>");
@@ -113,7 +112,7 @@ fn rest_of(out: &mut String, rest: &Rest) {
     out.push_str("<div class=\"rest\">");
     if !rest.holds.is_empty() {
         let holds: String = rest.holds.iter().map(|line| format!("<li>{}</li>", escaped(line))).collect();
-        let _ = write!(out, "<div><h3>What still holds</h3><ul>{holds}</ul></div>");
+        let _ = write!(out, "<div><h3>Usable results</h3><ul>{holds}</ul></div>");
     }
     let next = |(why, command): &(String, String)| {
         format!("<li>{}:<br><code>{}</code></li>", escaped(why), facts::command(command))
@@ -128,9 +127,9 @@ fn plan_sentence(document: &Document) -> String {
     let achieved =
         figure("validity.achieved_share", validity.achieved_share, &share(validity.achieved_share));
     let opening = if validity.valid {
-        "The generator kept its plan"
+        "The load generator stayed on schedule"
     } else {
-        "<strong>This run does not count</strong>"
+        "<strong>This run is invalid</strong>"
     };
     format!("{opening}: {late} of sends were late, {achieved} of the planned rate was reached.")
 }
@@ -145,8 +144,8 @@ fn check_sentence(document: &Document) -> String {
     let count = |key: &str, value: u64| figure(&format!("check.{key}"), value, &units::grouped(value));
     match check.verdict {
         CheckVerdict::Passed => format!(
-            "{} passed: {} records sent, {} acknowledged, {} read back once, in order, byte for byte \
-             ({} lost, {} duplicate, {} reordered, {} corrupt).",
+            "{} passed: {} records sent, {} acknowledged, {} read back in order and unchanged ({} lost, \
+             {} duplicate, {} reordered, {} corrupt).",
             term("Data check", "Data check"),
             count("sent", check.sent),
             count("acked", check.acked),
@@ -166,7 +165,7 @@ fn check_sentence(document: &Document) -> String {
         ),
         CheckVerdict::NotChecked => {
             format!(
-                "{} records sent, none read back: nothing is known about the data.",
+                "{} records were sent but not read back, so the data was not verified.",
                 count("sent", check.sent)
             )
         }
@@ -188,7 +187,7 @@ fn tiles(out: &mut String, document: &Document) {
         let service = service
             .and_then(|p| Some(figure(&format!("produce.service_us.{suffix}"), of(p)?, &latency(of(p)?))));
         let note = service
-            .map_or_else(|| "from the planned send".to_string(), |shown| format!("service time {shown}"));
+            .map_or_else(|| "from the scheduled send".to_string(), |shown| format!("service time {shown}"));
         latency_tile(
             out,
             &format!("Produce {name}"),
@@ -205,7 +204,7 @@ fn tiles(out: &mut String, document: &Document) {
             &format!("End to end {name}"),
             &format!("end_to_end_us.{suffix}"),
             figures,
-            "planned send to consumer",
+            "scheduled send to consumer",
         );
     }
     out.push_str("</dl>\n");

@@ -95,17 +95,17 @@ fn header(document: &CurveDocument) -> String {
     let rate = |key: &str, value: f64| figure(key, value, &units::grouped(value.max(0.0).round() as u64));
     if let Some(found) = &document.found {
         let limit = document.limit.as_ref().map_or_else(String::new, |limit| escaped(&limit.label));
-        tile("Highest rate that held", rate("found.records_per_s", found.records_per_s), "records/s", limit);
+        tile("Highest passing rate", rate("found.records_per_s", found.records_per_s), "records/s", limit);
         let mb = figure("found.mb_per_s", found.mb_per_s, &units::significant(found.mb_per_s));
-        tile("Acknowledged at it", mb, "MB/s", "keys and values".to_string());
+        tile("Throughput at that rate", mb, "MB/s", "keys and values".to_string());
         if let Some(next) = found.next_records_per_s {
             let why = found.stopped_by.map_or("", |bound| bound.words()).to_string();
-            tile("Lowest that did not hold", rate("found.next_records_per_s", next), "records/s", why);
+            tile("Lowest failing rate", rate("found.next_records_per_s", next), "records/s", why);
         }
     }
     if let Some(most) = document.max_records_per_s {
-        let note = "a closed loop of the same shape, first".to_string();
-        tile("Most it took", rate("max_records_per_s", most), "records/s", note);
+        let note = "measured first, in a closed loop".to_string();
+        tile("Maximum rate", rate("max_records_per_s", most), "records/s", note);
     }
     if !tiles.is_empty() {
         let _ = write!(out, "<dl class=\"tiles few\">\n{tiles}</dl>\n");
@@ -123,8 +123,9 @@ fn drawn(document: &CurveDocument, points: &[Ranked<'_>]) -> String {
         return figures;
     }
     format!(
-        "<section>\n<h2>Latency against load</h2>\n<p class=\"lead\">Response time from the planned send. A hollow point \
-         is a rate that did not hold: its latency depends on how long one looks.</p>\n{figures}</section>\n"
+        "<section>\n<h2>Latency against load</h2>\n<p class=\"lead\">Response time from the scheduled \
+         send. A hollow point is a rate that failed; its latency may keep growing in a longer \
+         run.</p>\n{figures}</section>\n"
     )
 }
 
@@ -287,9 +288,9 @@ fn table(document: &CurveDocument, points: &[Ranked<'_>]) -> String {
             |cpu| figure(&key("cpu_seconds"), cpu, &units::significant(cpu)),
         );
         let verdict = match (point.held, point.stopped_by) {
-            (true, _) => "<span class=\"goal good\">held</span>".to_string(),
+            (true, _) => "<span class=\"goal good\">passed</span>".to_string(),
             (false, bound) => format!(
-                "<span class=\"goal bad\">did not hold</span> {}",
+                "<span class=\"goal bad\">failed</span> {}",
                 bound.map_or("", |bound| bound.words())
             ),
         };
@@ -298,19 +299,22 @@ fn table(document: &CurveDocument, points: &[Ranked<'_>]) -> String {
     let more = document.points.len().saturating_sub(POINTS_SHOWN_MAX);
     let more = if more == 0 { String::new() } else { format!(" {more} more are in curve.json.") };
     format!(
-        "<section>\n<h2>Every rate that was tried</h2>\n<p class=\"lead\">Each is a whole run with a page of its own.{more}</p>\n\
-         <div class=\"card\"><table>\n<thead><tr><th class=\"num\">records/s</th><th class=\"num\">reached</th>\
-         <th class=\"num\">MB/s</th><th class=\"num\">p50</th><th class=\"num\">p99</th><th class=\"num\">p99.9</th>\
-         <th class=\"num\">p99.99</th><th class=\"num\">CPU s</th><th></th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n\
+        "<section>\n<h2>Tested rates</h2>\n<p class=\"lead\">Each rate is a separate run with its own \
+         report.{more}</p>\n<div class=\"card\"><table>\n<thead><tr><th class=\"num\">records/s</th><th \
+         class=\"num\">reached</th><th class=\"num\">MB/s</th><th class=\"num\">p50</th><th \
+         class=\"num\">p99</th><th class=\"num\">p99.9</th><th class=\"num\">p99.99</th><th \
+         class=\"num\">CPU s</th><th></th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n\
          </section>\n"
     )
 }
 
 fn method() -> String {
     let entries = [
-        ("Held", "The run is valid, and in a search the limit is kept over the whole window and in each half of it: a latency that only grows has found no level.".to_string()),
-        ("Latency", "From the planned send to the acknowledgement, so that a rate which the broker cannot take shows as latency and not as fewer requests.".to_string()),
-        ("Percentiles", "Each from one histogram of its run. A percentile without ten samples beyond it is left out.".to_string()),
+        ("Passed", "The run is valid. In a search, the latency limit must also be met over the whole measurement \
+             and in each half of it, which rules out steadily growing latency.".to_string()),
+        ("Latency", "Time from the scheduled send to the acknowledgement, so that overload appears as higher latency \
+             rather than as fewer requests.".to_string()),
+        ("Percentiles", "Calculated from one histogram per run. A percentile with fewer than ten samples above it is omitted.".to_string()),
     ];
     facts::explained("How it was measured", &entries)
 }

@@ -1,21 +1,21 @@
-//! Pages that need no network and no scripts: one run, a comparison, a rival in turns.
+//! Self-contained HTML reports that need no network access or JavaScript.
 //!
-//! | file | what |
+//! | File | Purpose |
 //! |---|---|
-//! | `run` | `index.html` of a run |
-//! | `comparison` | two sides of runs |
-//! | `versus`, `versus_row` | two brokers in turns |
-//! | `load_curve` | one broker under several rates |
-//! | `ratios` | two sides held against each other: drawing and table, the same on both pages |
-//! | `shell` | what every page begins and ends with, and its size bound |
-//! | `header`, `facts`, `cluster`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | sections in words and tables |
-//! | `axis`, `frame` | scales, ticks, the plot area |
-//! | `curve`, `timeline`, `heatmap`, `forest`, `slots`, `spread` | drawings, SVG made here |
-//! | `stacked` | wide tables as a phone shows them |
-//! | `html` | escaping, and figures that carry their key and exact value |
+//! | `run` | The page for a single run |
+//! | `comparison` | The page for an A/B comparison |
+//! | `versus`, `versus_row` | The page for `bench versus` |
+//! | `load_curve` | The page for `bench search` and `bench curve` |
+//! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
+//! | `shell` | The enclosing HTML document and its size limit |
+//! | `header`, `facts`, `cluster`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
+//! | `axis`, `frame` | Chart scales, ticks and plot area |
+//! | `curve`, `timeline`, `marks`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
+//! | `stacked` | Table layout for narrow screens |
+//! | `html` | Escaping, and `<data>` elements that carry a value's JSON key |
 //!
-//! Figures come from the document that the JSON file holds; only drawings look at histograms. A
-//! section is a function that returns its HTML, or nothing when there is nothing to show for it.
+//! Numbers come from the JSON document; only charts read histograms. Each section is a function that returns HTML, or
+//! an empty string if it has nothing to show.
 
 mod axis;
 mod cluster;

@@ -28,11 +28,12 @@ pub(super) fn profile(document: &Document) -> String {
         );
     }
     format!(
-        "<section>\n<h2>Where the CPU time went</h2>\n<p class=\"lead\">Samples of the broker's threads in the window, {} a second \
-         of CPU time, each counted where it was, not who called it. The profiler takes time too: compare runs without it. \
-         All samples: <a href=\"{1}\">{1}</a>, for <code>perf report -i</code>.</p>\n<div class=\"card\"><table class=\"hot\">\n\
-         <thead><tr><th class=\"num\">share</th><th></th><th>module</th><th>function</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
-         </table></div>\n</section>\n",
+        "<section>\n<h2>CPU profile</h2>\n<p class=\"lead\">The broker's threads were sampled {} times \
+         per second of CPU time. Shares are self time and exclude called functions. Profiling adds \
+         overhead, so do not use this run in comparisons. All samples: <a href=\"{1}\">{1}</a>, for \
+         <code>perf report -i</code>.</p>\n<div class=\"card\"><table class=\"hot\">\n<thead><tr><th \
+         class=\"num\">share</th><th></th><th>module</th><th>function</th></tr></thead>\n\
+         <tbody>\n{rows}</tbody>\n</table></div>\n</section>\n",
         profile.hertz,
         escaped(&shortened(&profile.file, SYMBOL_SHOWN_MAX)),
     )

@@ -29,7 +29,7 @@ const OPERATIONS: [Operation; 3] = [
         key: "end_to_end_us",
         class: "s3",
         name: "end to end",
-        meaning: "planned send → consumer has the record",
+        meaning: "scheduled send → received by consumer",
         figures: |document| document.end_to_end_us.as_ref(),
         samples: |set| set.end_to_end.as_ref(),
     },
@@ -37,7 +37,7 @@ const OPERATIONS: [Operation; 3] = [
         key: "produce.response_us",
         class: "s1",
         name: "produce response",
-        meaning: "planned send → acknowledgement",
+        meaning: "scheduled send → acknowledgement",
         figures: |document| document.produce.response_us.as_ref(),
         samples: |set| set.produce_response.as_ref(),
     },
@@ -56,7 +56,7 @@ const FETCH: [Operation; 1] = [Operation {
     key: "fetch_us",
     class: "s2",
     name: "fetch",
-    meaning: "fetch request → complete answer",
+    meaning: "fetch request → complete response",
     figures: |document| document.fetch_us.as_ref(),
     samples: |set| set.fetch.as_ref(),
 }];
@@ -121,13 +121,12 @@ fn percentiles(latency: &LatencySet, document: &Document) -> String {
     }
     let heads: String = LADDER.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
     format!(
-        "<section>\n<h2>Latency by percentile</h2>\n\
-         <p class=\"lead\">Every step to the right is ten times rarer. Filled points are the percentiles of the \
-         table; hollow points are the last nine samples, which carry no percentile.</p>\n\
-         <figure>{}</figure>\n\
-         <div class=\"card\"><table>\n<thead><tr><th>milliseconds</th>{heads}<th class=\"num\">max</th>\
-         <th class=\"num\">mean</th><th class=\"num\">samples</th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n\
-         </section>\n",
+        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">Each step to the right covers ten \
+         times fewer samples. Filled points are the percentiles of the table; hollow points are the nine \
+         slowest samples, too few for a reliable percentile.</p>\n<figure>{}</figure>\n<div \
+         class=\"card\"><table>\n<thead><tr><th>milliseconds</th>{heads}<th class=\"num\">max</th><th \
+         class=\"num\">mean</th><th class=\"num\">samples</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
+         </table></div>\n</section>\n",
         percentile_curve(&series)
     )
 }
@@ -172,15 +171,15 @@ fn timelines(intervals: &[Interval], document: &Document) -> String {
         .map(|panel| format!("<figure>{panel}</figure>\n"))
         .collect();
     let late = if intervals.iter().any(|interval| interval.counts.late_sends > 0) {
-        " Red marks stand where sends left later than planned."
+        " Red marks show late sends."
     } else {
         ""
     };
     let did = match marks {
         [] => "",
         _ => {
-            " Below, what the broker did in each second: a bar is as strong as it happened often, and what is rare has a \
-             thin line through the drawing."
+            " The bars below show the broker's background work in each second; a stronger colour means \
+             more events. Rare events are also marked with a vertical line."
         }
     };
     format!(
@@ -212,8 +211,8 @@ fn heat(intervals: &[Interval], document: &Document) -> String {
         return String::new();
     }
     format!(
-        "<section>\n<h2>Every request</h2>\n<p class=\"lead\">Each cell counts the requests of one interval within \
-         one step of latency; darker by day and brighter by night is more, on a logarithmic scale. A stall that a \
-         percentile hides stands out as a column.</p>\n{maps}</section>\n"
+        "<section>\n<h2>Latency heat map</h2>\n<p class=\"lead\">Each cell counts the requests in one \
+         time interval and latency range. A stronger colour means more requests, on a logarithmic scale. \
+         A stall appears as a column, even if the percentiles hide it.</p>\n{maps}</section>\n"
     )
 }

@@ -61,7 +61,7 @@ pub(super) fn slots(slots: &[Slot<'_>], name: &str, latency: bool) -> String {
         let Some(value) = slot.value else {
             let _ = write!(
                 out,
-                r#"<path class="late" d="M{} {}l4 7h-8z"><title>{}: no figure</title></path>"#,
+                r#"<path class="late" d="M{} {}l4 7h-8z"><title>{}: no result</title></path>"#,
                 place(x),
                 place(BAND.bottom - 8.0),
                 escaped(slot.name)

@@ -47,11 +47,12 @@ fn times(stages: &BrokerStages) -> String {
         cells.push_str("</tr>\n");
     }
     format!(
-        "<section>\n<h2>Stages in the broker</h2>\n<p class=\"lead\">From the broker's own clocks, over {} s. A line \
-         runs from the median over p99 and p99.9 to the slowest. Stages overlap and percentiles do not add up, so they \
-         stand beside each other.</p>\n<figure class=\"broad\">{}</figure>\n<details><summary>The figures</summary>\n\
-         <div class=\"card\"><table>\n<thead><tr><th>stage</th><th class=\"num\">count</th><th class=\"num\">p50</th>\
-         <th class=\"num\">p99</th><th class=\"num\">p99.9</th><th class=\"num\">max</th></tr></thead>\n<tbody>\n{cells}</tbody>\n\
+        "<section>\n<h2>Stages in the broker</h2>\n<p class=\"lead\">Measured inside the broker over {} \
+         s. Each line runs from the median through p99 and p99.9 to the maximum. Stages overlap, and \
+         their percentiles do not add up to the total.</p>\n<figure class=\"broad\">{}</figure>\n\
+         <details><summary>Values</summary>\n<div class=\"card\"><table>\n<thead><tr><th>stage</th><th \
+         class=\"num\">count</th><th class=\"num\">p50</th><th class=\"num\">p99</th><th \
+         class=\"num\">p99.9</th><th class=\"num\">max</th></tr></thead>\n<tbody>\n{cells}</tbody>\n\
          </table></div></details>\n{}</section>\n",
         units::significant_trimmed(stages.window_s),
         spreads(&rows, "Time in each stage"),
@@ -72,9 +73,9 @@ fn flushes(stages: &BrokerStages) -> String {
     type Shown = fn(f64) -> String;
     type FlushRow<'a> = (&'a str, &'a str, &'a Option<Percentiles>, Shown);
     let rows: [FlushRow<'_>; 2] = [
-        ("Bytes in a flush", "flush_bytes", &stages.flush_bytes, |bytes| units::bytes(bytes.round() as u64)),
+        ("Bytes per flush", "flush_bytes", &stages.flush_bytes, |bytes| units::bytes(bytes.round() as u64)),
         (
-            "Acknowledgements that a flush releases",
+            "Acknowledgements per flush",
             "acks_per_flush",
             &stages.acks_per_flush,
             units::significant_trimmed,
@@ -100,9 +101,9 @@ fn flushes(stages: &BrokerStages) -> String {
         return facts;
     }
     format!(
-        "<div class=\"card\"><table>\n<thead><tr><th>each flush of the journal</th><th class=\"num\">flushes</th>\
-         <th class=\"num\">p50</th><th class=\"num\">p99</th><th class=\"num\">max</th></tr></thead>\n\
-         <tbody>\n{facts}</tbody>\n</table></div>\n"
+        "<div class=\"card\"><table>\n<thead><tr><th>journal flushes</th><th \
+         class=\"num\">flushes</th><th class=\"num\">p50</th><th class=\"num\">p99</th><th \
+         class=\"num\">max</th></tr></thead>\n<tbody>\n{facts}</tbody>\n</table></div>\n"
     )
 }
 
@@ -127,8 +128,8 @@ fn cores(stages: &BrokerStages) -> String {
         );
     }
     format!(
-        "<section>\n<h2>CPU per core</h2>\n<p class=\"lead\">CPU time of each broker core's thread over the time that \
-         passed. The rest it slept, waiting for the disk or for requests.</p>\n<div class=\"card\"><table class=\"cores\">\n\
-         <tbody>\n{rows}</tbody>\n</table></div>\n</section>\n"
+        "<section>\n<h2>CPU per core</h2>\n<p class=\"lead\">CPU utilisation of each broker core's \
+         thread. For the remaining time, the thread was waiting for the disk or for requests.</p>\n<div \
+         class=\"card\"><table class=\"cores\">\n<tbody>\n{rows}</tbody>\n</table></div>\n</section>\n"
     )
 }

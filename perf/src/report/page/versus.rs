@@ -34,7 +34,8 @@ pub(super) fn page(document: &Document, dir: &Path) -> String {
         let drawings = if bytes < DRAWN_BYTES_MAX {
             versus_row::drawings(row, dir)
         } else {
-            "<p class=\"lead\">Its drawings do not fit on this page; the raw files are in the folders of its slots.</p>"
+            "<p class=\"lead\">Charts were omitted to limit the page size. Each run's directory has the \
+             raw data.</p>"
                 .to_string()
         };
         let drawings = drawings + &versus_row::links(row, dir);
@@ -88,13 +89,13 @@ fn header(document: &Document) -> String {
         all => format!("<span class=\"badge {badge}\">{reached} of {all} goals reached</span>"),
     };
     format!(
-        "<header>\n<div>\n<p class=\"over\">Ringlog versus</p>\n<h1>{}</h1>\n<p class=\"sub\">{} · in turns A B B A on the \
-         same cores: broker on {}, generator {} · the idle broker is stopped · machine <code>{}</code></p>\n</div>\n\
-         <div>{badge}</div>\n</header>\n",
+        "<header>\n<div>\n<p class=\"over\">Ringlog versus</p>\n<h1>{}</h1>\n<p class=\"sub\">{} · \
+         interleaved runs (A B B A) on the same cores: broker on {}, generator {} · the idle broker is \
+         paused · machine <code>{}</code></p>\n</div>\n<div>{badge}</div>\n</header>\n",
         escaped(&names(document)),
         calendar::utc(document.started_unix_ms),
         escaped(&document.broker_cores),
-        document.load_core.map_or("wherever it was put".to_string(), |cpu| format!("on {cpu}")),
+        document.load_core.map_or("not pinned".to_string(), |cpu| format!("on {cpu}")),
         escaped(&document.machine.hardware_id)
     )
 }
@@ -105,7 +106,7 @@ fn overview(document: &Document) -> String {
         let mode = |side: Option<&SideDocument>| {
             side.map_or_else(String::new, |side| format!("<small>{}</small>", escaped(&side.mode)))
         };
-        let why = || shortened(row.not_measured.as_deref().unwrap_or("no slots"), LINE_SHOWN_MAX);
+        let why = || shortened(row.not_measured.as_deref().unwrap_or("no runs"), LINE_SHOWN_MAX);
         let goals: String = row.goals.iter().take(LINES_SHOWN_MAX).map(chip).collect();
         Line {
             at: format!("rows.{index}.results.0"),
@@ -121,11 +122,12 @@ fn overview(document: &Document) -> String {
     });
     let lines: Vec<Line> = lines.collect();
     let heads =
-        Heads { name: "row", sides: ["Ringlog", "beside it"], says: Says::TimesBetter, more: &["goal"] };
+        Heads { name: "row", sides: ["Ringlog", "baseline"], says: Says::TimesBetter, more: &["goal"] };
     format!(
-        "<section>\n<h2>How many times better</h2>\n<p class=\"lead\">Each row's first figure: the median ratio over its \
-         pairs and its 95 % interval, so that ×2 is twice the throughput or half the latency. A row's name leads to what \
-         it rests on.</p>\n<figure class=\"broad\">{}</figure>\n{}</section>\n",
+        "<section>\n<h2>How many times better</h2>\n<p class=\"lead\">The main metric of each row, as \
+         the median ratio over its pairs with a 95 % confidence interval. ×2 means twice the throughput \
+         or half the latency. Select a row's name for details.</p>\n<figure \
+         class=\"broad\">{}</figure>\n{}</section>\n",
         ratios::drawing(&lines, heads.says),
         ratios::table(&lines, heads)
     )
@@ -161,31 +163,40 @@ fn brokers(document: &Document) -> String {
             ),
             runs.join(", "),
             units::significant(broker.warm_s),
-            if broker.warm_agreed { "the last two agree" } else { "the last two do not agree" },
+            if broker.warm_agreed { "stable" } else { "not yet stable" },
             escaped(&shortened(&broker.command.join(" "), 4 * LINE_SHOWN_MAX))
         );
     }
     format!(
-        "<section>\n<h2>Brokers</h2>\n<div class=\"card\"><table>\n<thead><tr><th>broker</th><th>about</th>\
-         <th class=\"num\">ready after</th><th>warm runs before any slot</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
-         </table></div>\n</section>\n"
+        "<section>\n<h2>Brokers</h2>\n<div class=\"card\"><table>\n\
+         <thead><tr><th>broker</th><th>about</th><th class=\"num\">startup time</th><th>initial warm-up \
+         runs</th></tr></thead>\n<tbody>\n{rows}</tbody>\n</table></div>\n</section>\n"
     )
 }
 
 fn method(document: &Document) -> String {
     let rule = &document.rule;
     let mut entries = vec![
-        ("In turns", "A B B A: both brokers stay alive, the one that is not under load is stopped with SIGSTOP and has no clients. Both get the same cores, the same generator and the same disk.".to_string()),
-        ("Warm", format!("A slot counts only after two windows of {} s agree within {}, for at most {} s, and every partition has taken a record. The drawing shows those windows too.", units::significant_trimmed(rule.window_s), units::percent(rule.tolerance), units::significant_trimmed(rule.warm_max_s))),
-        ("Between slots", format!("The topic is deleted, its broker runs on until the space is back, then it is stopped, the file system synced and the disk waited for: at most {} s altogether.", units::significant_trimmed(rule.quiet_max_s))),
-        ("Times better", "A pair is one sample. Of each pair the ratio is taken; the table shows the median and a 95 % bootstrap interval over pairs. With fewer than five pairs there is no interval and no verdict.".to_string()),
-        ("In doubt", "The machine's host took CPU time from half or more of the slots that could have made that verdict, or the generator was late in them. Either makes a broker look worse than it is.".to_string()),
-        ("Durability", "Each side says whether an acknowledged record lies on the device. A figure of a broker that does not flush is a figure of its memory.".to_string()),
-        ("Percentiles", "All slots of a broker merged into one histogram from their .hlog files, never averaged; response time counts from the planned send.".to_string()),
+        ("Interleaving", "Runs alternate in the order A B B A. The idle broker is paused with SIGSTOP and has no clients. \
+             Both brokers use the same cores, load generator and disk.".to_string()),
+        ("Warm-up", format!("Measurement starts when every partition has a record and two consecutive windows of {} s agree \
+             within {}, or after {} s at most. The warm-up chart shows these windows.", units::significant_trimmed(rule.window_s), units::percent(rule.tolerance), units::significant_trimmed(rule.warm_max_s))),
+        ("Between runs", format!("The topic is deleted and the broker runs until its disk space is freed. The benchmark then \
+             pauses the broker, syncs the file system and waits for the disk to become idle, for at most {} \
+             s in total.", units::significant_trimmed(rule.quiet_max_s))),
+        ("Times better", "Each pair of runs gives one ratio. The table shows the median and a 95 % bootstrap interval \
+             over pairs. With fewer than five pairs there is no interval and no verdict.".to_string()),
+        ("In doubt", "At least half of the runs that could have caused the verdict had high CPU steal time or late \
+             sends. Both make a broker look slower than it is.".to_string()),
+        ("Durability", "Each side is labelled with whether it flushes records before acknowledging them. Results \
+             without flushing measure writes to memory.".to_string()),
+        ("Percentiles", "The .hlog histograms of all of a broker's runs are merged, never averaged. Response time starts \
+             at the scheduled send.".to_string()),
     ];
     if document.rows.iter().any(|row| !row.unpinned.is_empty()) {
-        let text = "One run of each side after all pairs: brokers are started again and may use every CPU, the generator has none of its own, so all of them share. It decides nothing; it shows whether pinning does.";
-        entries.push(("Nothing pinned", text.to_string()));
+        let text = "After all pairs, each broker is restarted for one run in which it shares all CPUs with the load \
+             generator. This run shows the effect of CPU pinning and does not affect any verdict.";
+        entries.push(("Unpinned", text.to_string()));
     }
     facts::explained("How it was measured", &entries)
 }

@@ -26,7 +26,7 @@ pub(super) fn section(row: &RowDocument, index: usize, drawings: &str) -> String
     if let Some(ceiling) = row.ceiling_mb_per_s {
         let _ = writeln!(
             out,
-            "<p class=\"lead below\">On a broker that keeps nothing the generator reaches {} with this load.</p>",
+            "<p class=\"lead below\">Against a null broker, the load generator reaches {} with this load.</p>",
             figure(
                 &format!("rows.{index}.ceiling_mb_per_s"),
                 ceiling,
@@ -66,7 +66,7 @@ fn sides(out: &mut String, row: &RowDocument) {
             escaped(&shortened(&document.broker, LINE_SHOWN_MAX)),
             escaped(&shortened(&document.mode, LINE_SHOWN_MAX)),
             if document.flushed { "good" } else { "plain" },
-            if document.flushed { "on the device" } else { "not flushed" },
+            if document.flushed { "flushed" } else { "not flushed" },
             escaped(&shortened(&document.meaning, LINE_SHOWN_MAX))
         );
     }
@@ -87,8 +87,8 @@ fn results(out: &mut String, row: &RowDocument, index: usize) {
         below: Default::default(),
     };
     let lines = row.results.iter().enumerate().zip(row.compared()).take(LINES_SHOWN_MAX).map(line);
-    let more: &[&str] = if free { &["nothing pinned, one run each"] } else { &[] };
-    let heads = Heads { name: "figure", sides: ["Ringlog", "beside it"], says: Says::TimesBetter, more };
+    let more: &[&str] = if free { &["unpinned, one run each"] } else { &[] };
+    let heads = Heads { name: "metric", sides: ["Ringlog", "baseline"], says: Says::TimesBetter, more };
     out.push_str(&ratios::table(&lines.collect::<Vec<_>>(), heads));
 }
 
@@ -128,7 +128,7 @@ pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
         let axis = if latency { result.label.clone() } else { format!("{}, {}", result.label, result.unit) };
         figures(
             slots(&drawn, &axis, latency),
-            "Slot by slot, in the order in which they ran. A hollow point is a slot that is not valid.",
+            "Results in run order. A hollow point is an invalid run.",
         );
     }
     let samples = [Side::Ours, Side::Theirs].map(|side| Samples::of(row, side, dir));
@@ -139,7 +139,8 @@ pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
         let series: Vec<Series<'_>> = series.collect();
         if !series.is_empty() {
             let caption = format!(
-                "{operation}: all slots of a broker merged (bold), each slot (thin), and the area between them."
+                "{operation}: all runs of a broker merged (bold), single runs (thin) and their range \
+                 (shaded)."
             );
             figures(percentile_curve(&series), &caption);
             break;
@@ -152,7 +153,7 @@ pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
             Some(WarmUp { class: class(slot.side), name: None, facts: slot.warm_up.as_ref()? })
         })
         .collect();
-    figures(windows(&warm), "Each slot's warm-up: nothing counts before two windows in a row agree.");
+    figures(windows(&warm), "Warm-up of each run. Measurement starts when two consecutive windows agree.");
     let unread: Vec<&str> = samples.iter().flat_map(|side| side.unread.iter().map(String::as_str)).collect();
     if !unread.is_empty() {
         let _ = writeln!(
@@ -167,7 +168,7 @@ pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
 fn name(row: &RowDocument, side: Side) -> &str {
     match side {
         Side::Ours => &row.ours.broker,
-        Side::Theirs => row.theirs.as_ref().map_or("beside it", |side| &side.broker),
+        Side::Theirs => row.theirs.as_ref().map_or("baseline", |side| &side.broker),
     }
 }
 
@@ -208,27 +209,27 @@ pub(super) fn links(row: &RowDocument, dir: &Path) -> String {
     if links.is_empty() {
         return String::new();
     }
-    format!("<p class=\"lead below\">Each slot has a page of its own: {}.</p>\n", links.join(", "))
+    format!("<p class=\"lead below\">Each run has its own report: {}.</p>\n", links.join(", "))
 }
 
 fn notes(out: &mut String, row: &RowDocument) {
     let mut lines: Vec<String> = Vec::new();
     for slot in row.slots.iter().chain(&row.unpinned) {
-        let pair = if slot.pair == 0 { "nothing pinned".to_string() } else { format!("pair {}", slot.pair) };
+        let pair = if slot.pair == 0 { "unpinned".to_string() } else { format!("pair {}", slot.pair) };
         let said = |text: &str| format!("{pair}, {}: {text}", name(row, slot.side));
         lines.extend(slot.notes.iter().map(|note| said(note)));
         if slot.tries > 1 {
             lines.push(said(&format!("tried {} times", slot.tries)));
         }
         if slot.quiet.is_some_and(|quiet| !quiet.reached) {
-            lines.push(said("the disk was not quiet before it"));
+            lines.push(said("the disk was not idle before the run"));
         }
     }
     if lines.is_empty() {
         return;
     }
     let more = lines.len().saturating_sub(LINES_SHOWN_MAX);
-    out.push_str("<details open><summary>Notes of its slots</summary><ul class=\"notes\">\n");
+    out.push_str("<details open><summary>Notes on individual runs</summary><ul class=\"notes\">\n");
     for line in lines.iter().take(LINES_SHOWN_MAX) {
         let _ = writeln!(out, "<li>{}</li>", escaped(&shortened(line, LINE_SHOWN_MAX)));
     }

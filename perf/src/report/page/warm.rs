@@ -31,23 +31,23 @@ pub(super) fn warm_up(document: &Document) -> String {
     };
     let end = match facts.end {
         WarmEnd::Agreed if facts.windows.len() == 1 && facts.before.is_some() => {
-            "It ended when its first window agreed with what this load had done on this broker when it was last measured."
+            "It ended when its first window matched the previous run of this load on this broker."
         }
-        WarmEnd::Agreed => "It ended when two windows in a row agreed.",
+        WarmEnd::Agreed => "It ended when two consecutive windows gave similar results.",
         WarmEnd::Time => {
-            "<strong>It ended because its time was over</strong>, before two windows in a row agreed."
+            "<strong>It reached its time limit</strong> before the results were stable."
         }
         WarmEnd::Bytes => {
-            "<strong>It ended because its share of the bytes was used</strong>, before two windows in a row agreed."
+            "<strong>It reached its byte limit</strong> before the results were stable."
         }
-        WarmEnd::Stopped => "It was stopped.",
+        WarmEnd::Stopped => "It was interrupted.",
     };
     let untouched = match facts.untouched {
         0 => String::new(),
-        one_or_more => format!(" {} partitions had taken no record by then.", units::grouped(one_or_more)),
+        one_or_more => format!(" {} partitions had received no record by then.", units::grouped(one_or_more)),
     };
     format!(
-        "<section>\n<h2>Warm-up</h2>\n<p class=\"lead\">The load before the measured window, which counts in no figure. \
+        "<section>\n<h2>Warm-up</h2>\n<p class=\"lead\">The warm-up is excluded from the results. \
          {end}{untouched}</p>\n<figure>{}</figure>\n</section>\n",
         windows(&[WarmUp { class: "s1", name: Some("acknowledged"), facts }])
     )

@@ -1,4 +1,4 @@
-//! The whole generator against a broker in memory, honest and not.
+//! End-to-end tests of the load generator against the null broker, with and without injected faults.
 
 mod cluster;
 
