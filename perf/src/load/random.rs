@@ -23,6 +23,7 @@ impl Random {
     }
 
     /// About normal, mean 0 and deviation 1: twelve uniforms.
+    #[cfg(any(test, feature = "sample-reports"))]
     pub(crate) fn normal(&mut self) -> f64 {
         (0..12).map(|_| self.unit()).sum::<f64>() - 6.0
     }

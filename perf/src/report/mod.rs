@@ -24,6 +24,7 @@ pub mod page;
 pub mod profile;
 pub mod quantile;
 pub mod run;
+#[cfg(feature = "sample-reports")]
 pub mod sample;
 pub mod stages;
 pub mod summary;

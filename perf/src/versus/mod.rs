@@ -43,6 +43,7 @@ mod process;
 pub mod quiet;
 mod row;
 mod run;
+#[cfg(feature = "sample-reports")]
 pub mod sample;
 mod slot;
 mod table;
