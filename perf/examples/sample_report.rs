@@ -1,5 +1,6 @@
-//! Writes the report of a made-up run into a folder, and beside it two sides of five runs with the page
-//! that compares them, a run that the machine spoiled, one broker under several rates, and two brokers in turns, to look at: `cargo run --example sample_report -- DIR`.
+//! Writes each kind of report from synthetic data: a valid run, an invalid run, a comparison, a search and a versus.
+//!
+//! Usage: `cargo run -p perf --example sample_report -- DIR`.
 
 use std::path::PathBuf;
 
@@ -39,8 +40,7 @@ fn main() -> anyhow::Result<()> {
 
     let Run { mut document, latency, intervals } = sample::run(7);
     document.validity.steal_share = Some(0.06);
-    document.validity.reasons =
-        vec!["6.0 % of the CPU time was taken by the machine's host (steal): for other machines, or for this one's disk".to_string()];
+    document.validity.reasons = vec!["6.0 % of CPU time was taken by the hypervisor (steal)".to_string()];
     document.profile = None;
     let disturbed = Run { document, latency, intervals }.concluded();
     disturbed.write(&dir.join("disturbed"))?;

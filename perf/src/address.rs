@@ -17,7 +17,7 @@ pub fn broker_address(text: &str) -> Result<String, String> {
     let scheme = text.trim().split_once("://").map(|(scheme, _)| scheme.to_ascii_uppercase());
     if let Some(protocol @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")) = scheme.as_deref() {
         return Err(format!(
-            "use HOST:PORT without a scheme, and select the protocol with -X security.protocol={protocol}"
+            "use HOST:PORT without a scheme; it is plaintext unless you add -X security.protocol={protocol}"
         ));
     }
     address(text, "plaintext", PORT)
@@ -47,13 +47,17 @@ fn address(text: &str, spoken: &str, port: u16) -> Result<String, String> {
         None => text,
     };
     if place.is_empty() {
-        return Err("empty address: quote the broker list, or remove the spaces after its commas".to_owned());
+        return Err(
+            "empty address: put the broker list in quotes, or remove the spaces after its commas".to_owned()
+        );
     }
     if place.contains(char::is_whitespace) {
         return Err(format!("{place:?} contains a space: separate brokers by commas"));
     }
     let parsed = |digits: &str| {
-        digits.parse::<u16>().map_err(|_| format!("{digits:?} is not a valid port: write {}", example(place, port)))
+        digits
+            .parse::<u16>()
+            .map_err(|_| format!("{digits:?} is not a valid port: write {}", example(place, port)))
     };
     if let Some((host, rest)) = place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         let port = match rest.strip_prefix(':') {
@@ -129,7 +133,7 @@ mod tests {
             ("", "quotes"),
             ("a b", "commas"),
             ("a:b", "write a:9092"),
-            ("a:99999", "no port"),
+            ("a:99999", "not a valid port"),
             ("9092", "localhost:9092"),
             ("::1:9092", "[::1]:9092"),
             ("SASL_SSL://a:9093", "plaintext"),

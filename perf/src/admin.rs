@@ -18,7 +18,9 @@ const ANSWER_BYTES_MAX: u64 = 256 << 20;
 
 /// No connection to an admin endpoint.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot reach the admin endpoint at {at} ({source}); check that this is the broker's admin.listen address")]
+#[error(
+    "cannot reach the admin endpoint at {at} ({source}); check that this is the broker's admin.listen address"
+)]
 pub struct Unreachable {
     at: String,
     source: std::io::Error,
@@ -72,7 +74,8 @@ pub fn ask(at: &str, security: &SecurityArgs, method: &str, path: &str) -> anyho
         }
     };
     let answer = answer.map_err(unreachable)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
+    let (head, body) =
+        answer.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
     anyhow::ensure!(
         head.starts_with("HTTP/1.1 200"),
         "the admin endpoint at {at} returned {}",

@@ -60,13 +60,14 @@ impl Around {
         if let Some(file) = from {
             let text = std::fs::read_to_string(file)
                 .with_context(|| format!("cannot read floors file {}", file.display()))?;
-            let floors: Floors =
-                serde_json::from_str(&text).with_context(|| format!("invalid floors file {}", file.display()))?;
+            let floors: Floors = serde_json::from_str(&text)
+                .with_context(|| format!("invalid floors file {}", file.display()))?;
             return Ok(Around::File(Floors { source: FloorsSource::File, ..floors }));
         }
         let cores = cores(args, plan);
         let (specs, budget) = (floors::for_load(plan), Budget::around_a_run());
-        std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
+        std::fs::create_dir_all(&args.data)
+            .with_context(|| format!("cannot create {}", args.data.display()))?;
         disk::check(&args.data, floors::disk_bytes(&specs, budget, PASSES))?;
         let session = Session::prepare(&args.data, specs, cores, budget)
             .with_context(|| format!("cannot prepare direct I/O in {}", args.data.display()))?;
@@ -90,7 +91,9 @@ impl Around {
                     (report.load.max_records_per_s, report.load.arrivals.records_per_s())
                 {
                     let late = floors::at_rate(rate, report.load.record_bytes as usize);
-                    session.add(late, PASSES, &mut tell).context("cannot measure the latency floor at the run's rate")?;
+                    session
+                        .add(late, PASSES, &mut tell)
+                        .context("cannot measure the latency floor at the run's rate")?;
                 }
                 if let Some(ceiling) = ceiling_mb_per_s.filter(|ceiling| *ceiling > 0.0) {
                     let moved = report.throughput_read.filter(|_| report.throughput.records == 0);

@@ -44,17 +44,17 @@ pub(super) fn check(settled: &Settled, args: &BenchArgs) -> Result<(), Usage> {
             refuse("the null broker does not support TLS; drop --tls")
         }
         () if nodes > 1 && args.null => refuse("the null broker does not support replication; drop --nodes"),
-        () if nodes > 1 && args.set.iter().any(ours) => {
-            refuse("--nodes sets node.id, interbroker.listen and controller.quorum.voters itself; remove them \
-                 from --set")
-        }
+        () if nodes > 1 && args.set.iter().any(ours) => refuse(
+            "--nodes sets node.id, interbroker.listen and controller.quorum.voters itself; remove them \
+                 from --set",
+        ),
         () if nodes > 1 && usize::try_from(replicas).is_ok_and(|replicas| replicas > nodes) => refuse(
             "a topic has at most one replica on each broker; lower --replication-factor or raise --nodes",
         ),
         () if !kill_one => Ok(()),
-        () if nodes == 1 || replicas == 1 => {
-            refuse("--kill-one needs a replica to fail over to; use --nodes 3 and a replication factor of at least 2")
-        }
+        () if nodes == 1 || replicas == 1 => refuse(
+            "--kill-one needs a replica to fail over to; use --nodes 3 and a replication factor of at least 2",
+        ),
         () if !plan.mode.produces() => {
             refuse("--kill-one measures the effect on producers; use --mode both or produce")
         }
@@ -133,7 +133,8 @@ impl Killer<'_> {
 
     fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<Killed> {
         let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
-        let view = view_topic(&mut client, &self.plan.topic)?.context("a partition is already without a leader")?;
+        let view =
+            view_topic(&mut client, &self.plan.topic)?.context("a partition is already without a leader")?;
         let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
         target.kill(node)?;
         Ok(Killed { node, led, after_s: elapsed.as_secs_f64() })
@@ -170,12 +171,12 @@ mod tests {
         let set = BenchArgs { set: vec!["node.id=7".to_string()], ..BenchArgs::default() };
         for (load, args, words) in [
             ("nodes = 2", &own, "1, 3 or 5"),
-            ("nodes = 3", &theirs, "keep one"),
+            ("nodes = 3", &theirs, "only one of them"),
             ("nodes = 3", &null, "drop --nodes"),
-            ("nodes = 3", &set, "drop them"),
+            ("nodes = 3", &set, "remove them"),
             ("nodes = 3\nreplication-factor = 5", &own, "at most one replica"),
             ("kill-one = true", &own, "--nodes 3"),
-            ("nodes = 3\nkill-one = true\nreplication-factor = 1", &own, "two replicas"),
+            ("nodes = 3\nkill-one = true\nreplication-factor = 1", &own, "at least 2"),
             ("nodes = 3\nkill-one = true\nmode = 'fetch-hot'", &own, "--mode both"),
         ] {
             assert!(said(load, args).contains(words), "{load}: {}", said(load, args));

@@ -9,7 +9,7 @@ use super::quantity::{AcksWord, Bytes, CodecWord, Pair, RatePlan, Share, SizeRan
 use super::slo::{self, Slo};
 use crate::load::plan::{Arrivals, KeySpread, Mode, Promise, StartAt, TransactionSize};
 
-/// Options that define the load. `super::settle` supplies the defaults.
+/// Options that define the load. `super::resolve` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[command(next_help_heading = "Load")]

@@ -10,7 +10,7 @@
 //! | `omb`, `properties` | OpenMessaging Benchmark workload and driver files |
 //! | `quantity` | Parsing of durations, sizes and other option values |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
-//! | `disk_space` | Estimates how much a run writes and checks free space |
+//! | `disk` | Estimates how much a run writes and checks free space |
 //! | `disk_stats` | Samples the kernel's disk counters |
 //! | `target` | The broker under test: local, null or external |
 //! | `child` | Starts and stops a local broker |

@@ -81,7 +81,8 @@ fn given_up(last: &Document, missed: usize, runs: usize) -> String {
     let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
     let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();
     if validity::is_only_taken(last) {
-        let why = "include runs with CPU steal time, since comparisons on this machine will have it too".to_string();
+        let why = "include runs with CPU steal time, since comparisons on this machine will have it too"
+            .to_string();
         next.insert(0, (why, validity::command(last, "noise --disturbed", &[])));
     }
     format!(

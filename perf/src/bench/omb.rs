@@ -241,8 +241,10 @@ impl Omb {
             KeyDistributor::KeyRoundRobin => {
                 self.knobs.keys = Some(KEYS);
                 if unthrottled {
-                    self.note("in a closed loop, partitions are filled round-robin and keys are chosen at random \
-                         within each partition");
+                    self.note(
+                        "in a closed loop, partitions are filled round-robin and keys are chosen at random \
+                         within each partition",
+                    );
                 } else {
                     self.knobs.key_spread = Some(KeySpread::RoundRobin);
                 }
@@ -258,7 +260,9 @@ impl Omb {
             let folders = path.ancestors().skip(1).take(3).chain([Path::new("")]);
             match folders.map(|folder| folder.join(file)).find(|path| path.is_file()) {
                 Some(found) => self.knobs.payload_file = Some(found.to_string_lossy().into_owned()),
-                None => self.note(format!("payload file {} was not found; using random bytes", file.display())),
+                None => {
+                    self.note(format!("payload file {} was not found; using random bytes", file.display()))
+                }
             }
         }
     }
@@ -271,14 +275,16 @@ impl Omb {
             );
         }
         match d.replication_factor {
-            Some(n) if own && n > 1 => {
-                self.note(format!("replicationFactor {n} needs {n} brokers; using 1 for the single local broker"))
-            }
+            Some(n) if own && n > 1 => self.note(format!(
+                "replicationFactor {n} needs {n} brokers; using 1 for the single local broker"
+            )),
             n => self.knobs.replication_factor = n,
         }
         for (name, value) in properties::read(&d.topic_config) {
             if own && name == "min.insync.replicas" {
-                self.note(format!("min.insync.replicas={value} is ignored for the single local broker"));
+                self.note(format!(
+                    "min.insync.replicas={value} is left out because there is only one local broker"
+                ));
             } else {
                 self.knobs.topic_config.push(super::quantity::Pair { name, value });
             }
@@ -296,7 +302,10 @@ impl Omb {
             }
         }
         if !aside.is_empty() {
-            self.note(format!("ignored client settings that do not apply to this load generator: {}", aside.join(" ")));
+            self.note(format!(
+                "ignored client settings that do not apply to this load generator: {}",
+                aside.join(" ")
+            ));
         }
         if self.knobs.compression.is_some_and(|CodecWord(codec)| codec == Codec::None) {
             self.knobs.compression = None;
@@ -389,8 +398,8 @@ mod tests {
         assert!(refused("partitonsPerTopic: 3\n", kafka).contains("did you mean partitionsPerTopic?"));
         assert!(refused("", "driverClass: io.x.PulsarBenchmarkDriver\n").contains("PulsarBenchmarkDriver"));
         let producer = |setting: &str| refused("", &format!("{kafka}producerConfig: |\n  {setting}\n"));
-        assert!(producer("transactional.id=a").contains("no transactions"));
-        assert!(producer("security.protocol=SASL_SSL").contains("plain text"));
+        assert!(producer("transactional.id=a").contains("--transactional"));
+        assert!(producer("security.protocol=SASL_SSL").contains("--command-config"));
         assert!(producer("acks=two").contains("acks=two"));
     }
 }

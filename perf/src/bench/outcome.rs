@@ -109,7 +109,9 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<Others>) -
     }
     let idle = if plan.mode.produces() { counts.records_in == 0 } else { counts.records_out == 0 };
     if idle && !outcome.interrupted {
-        reasons.push("the broker stalled: no records were acknowledged or read during the measurement".to_string());
+        reasons.push(
+            "the broker stalled: no records were acknowledged or read during the measurement".to_string(),
+        );
     }
     let steal_share = others.map(|others| others.steal);
     if let Some(share) = steal_share.filter(|share| is_taken(*share)) {

@@ -22,14 +22,14 @@ const AROUND_A_RUN_S: f64 = 4.0;
 
 /// Below the help.
 pub(super) const AFTER: &str = "\
-A and B are what is held against what; several words of one side stand in quotes:
-  ringlog bench compare partitions=6 partitions=600           settings of the load, the topic or the broker
-  ringlog bench compare default 'linger=5ms batch-size=64KiB' the load as it is, and with these
-  ringlog bench compare /usr/bin/ringlog target/release/ringlog   two binaries as the broker
-  ringlog bench compare localhost:9092 localhost:9093         two brokers that run already
-A alone is held against the load as it is. What both share are flags: --workload, --rate, --brokers, …
+A is the baseline and B is the candidate. Quote a side that has several settings:
+  ringlog bench compare partitions=6 partitions=600             load, topic or broker settings
+  ringlog bench compare default 'linger=5ms batch-size=64KiB'   defaults against two changes
+  ringlog bench compare /usr/bin/ringlog target/release/ringlog two broker binaries
+  ringlog bench compare localhost:9092 localhost:9093           two running brokers
+A single argument is compared with `default`. Flags such as --workload and --rate apply to both sides.
 
-Exit codes: 0 no regression of B · 5 a data check failed · 6 no verdict · 10 B is slower";
+Exit codes: 0 no regression · 5 a data check failed · 6 no verdict · 10 B is slower";
 
 /// `ringlog bench compare`
 #[derive(clap::Args, Clone, Debug)]
@@ -38,10 +38,10 @@ pub struct CompareArgs {
     #[arg(value_names = ["A", "B"], num_args = 0..=2)]
     pub sides: Vec<String>,
     /// Add one setting, binary or address to A without splitting it at spaces; may be repeated
-    #[arg(long, value_name = "WORD", help_heading = "ITEM")]
+    #[arg(long, value_name = "ITEM", help_heading = "Comparison")]
     pub a: Vec<String>,
     /// Add one setting, binary or address to B without splitting it at spaces; may be repeated
-    #[arg(long, value_name = "WORD", help_heading = "ITEM")]
+    #[arg(long, value_name = "ITEM", help_heading = "Comparison")]
     pub b: Vec<String>,
     /// Number of A/B pairs to run; a verdict needs at least 5
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=500), help_heading = "Comparison")]

@@ -42,7 +42,9 @@ pub(super) fn take(knobs: &mut Knobs, role: Role, name: &str, value: &str) -> an
         || (name == "security.protocol" && value != "PLAINTEXT")
     {
         // Without the value, which may be a secret.
-        bail!("{name}: TLS and SASL settings are not supported in a driver file; pass them with --command-config");
+        bail!(
+            "{name}: TLS and SASL settings are not supported in a driver file; pass them with --command-config"
+        );
     }
     if name == "transactional.id" {
         bail!("{}: not supported in a driver file; remove it and use --transactional", wrong());

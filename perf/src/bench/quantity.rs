@@ -160,7 +160,9 @@ impl FromStr for Share {
             None => (text, 1.0),
         };
         let share = number.trim().parse::<f64>().ok().map(|n| n * unit).filter(|s| (0.0..=1.0).contains(s));
-        share.map(Share).ok_or_else(|| format!("{text:?} is not a fraction between 0 and 1; write 50% or 0.5"))
+        share
+            .map(Share)
+            .ok_or_else(|| format!("{text:?} is not a fraction between 0 and 1; write 50% or 0.5"))
     }
 }
 

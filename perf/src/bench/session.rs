@@ -180,9 +180,9 @@ impl Session {
         let plan = &settled.plan;
         let mut validity = outcome::validity(&outcome, plan, seen.others);
         if settled.kill_one && killed.is_none() && !outcome.interrupted {
-            validity
-                .reasons
-                .push("no broker was killed: the run ended too early, or no partition leader was found".to_string());
+            validity.reasons.push(
+                "no broker was killed: the run ended too early, or no partition leader was found".to_string(),
+            );
         }
         let document = Document {
             schema_version: SCHEMA_VERSION,
@@ -299,7 +299,9 @@ fn payload(file: &Path) -> anyhow::Result<Payload> {
     let refuse = |what: String| exit::Usage::new(format!("payload file {}: {what}", file.display()));
     let length = std::fs::metadata(file).map_err(|e| refuse(e.to_string()))?.len();
     if !(1..=PAYLOAD_FILE_BYTES_MAX).contains(&length) {
-        return Err(refuse(format!("its size is {length} bytes; expected 1 to {PAYLOAD_FILE_BYTES_MAX}")).into());
+        return Err(
+            refuse(format!("its size is {length} bytes; expected 1 to {PAYLOAD_FILE_BYTES_MAX}")).into()
+        );
     }
     Ok(Payload::Bytes(std::fs::read(file).map_err(|e| refuse(e.to_string()))?.into()))
 }

@@ -104,7 +104,9 @@ impl Side {
         args.broker_binary = self.binary.clone().or(args.broker_binary);
         if !args.brokers.is_empty() && (!self.broker.is_empty() || args.broker_binary.is_some()) {
             let what = self.broker.first().map_or("a binary", String::as_str);
-            bail!(Usage::new(format!("{what} applies only to local brokers, not to a broker that is already running")));
+            bail!(Usage::new(format!(
+                "{what} applies only to local brokers, not to a broker that is already running"
+            )));
         }
         // Another binary knows its settings itself.
         if !self.broker.is_empty() && args.broker_binary.is_none() {
@@ -175,10 +177,10 @@ mod tests {
             let side = side(words).and_then(|side| side.of(&BenchArgs::default(), KNOWN));
             side.expect_err(words).to_string()
         };
-        assert!(refused("no-such-file").contains("neither NAME=VALUE"));
+        assert!(refused("no-such-file").contains("not NAME=VALUE"));
         assert!(refused("/").contains("report compare"));
         assert!(refused("partitions=many").contains("many"));
         assert!(refused("log.segment.bites=5").contains("log.segment.bites"));
-        assert!(refused("a:9092 log.segment.bytes=1048576").contains("brokers of our own"));
+        assert!(refused("a:9092 log.segment.bytes=1048576").contains("only to local brokers"));
     }
 }

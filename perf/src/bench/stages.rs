@@ -90,7 +90,9 @@ impl Look {
         for (name, after) in &self.histograms {
             let mut within = after.clone();
             if let Some(before) = start.histograms.get(name) {
-                within.subtract(before).map_err(|e| anyhow!("cannot compute the change in broker histogram {name}: {e}"))?;
+                within
+                    .subtract(before)
+                    .map_err(|e| anyhow!("cannot compute the change in broker histogram {name}: {e}"))?;
             }
             match name.split_once('.') {
                 Some((api, stage)) => stages.time_us.extend(StageTime::of(api, stage, &within)),

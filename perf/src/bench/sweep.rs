@@ -277,7 +277,8 @@ impl Sweep {
                 ..document
             };
             let out = self.session.out();
-            curve::write(out, &document).with_context(|| format!("cannot write curve.json to {}", out.display()))?;
+            curve::write(out, &document)
+                .with_context(|| format!("cannot write curve.json to {}", out.display()))?;
             if self.json {
                 println!("{}", serde_json::to_string_pretty(&document)?);
             } else {
@@ -507,11 +508,11 @@ mod tests {
         assert!(
             all.records_per_s >= 95_000.0
                 && all.stopped_by.is_none()
-                && all.sentence.contains("nothing stopped it")
+                && all.sentence.contains("no rate failed")
         );
         let (points, none) = search(0.0, 0.05);
         assert_eq!(none.records_per_s, 0.0);
-        assert!(points.len() < 20 && none.sentence.starts_with("no rate that was tried"), "{none:?}");
+        assert!(points.len() < 20 && none.sentence.starts_with("no tested rate"), "{none:?}");
     }
 
     #[test]

@@ -102,7 +102,8 @@ impl Target {
                 let scratch = Scratch::new(&ours, &format!("own{number}"));
                 scratch.map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) })
             };
-            let data = data.with_context(|| format!("cannot create a directory in {}", args.data.display()))?;
+            let data =
+                data.with_context(|| format!("cannot create a directory in {}", args.data.display()))?;
             if id == 1 {
                 disk::check(&data.path, disk::disk_bytes(plan, &args.set).saturating_mul(settled.copies()))?;
             }

@@ -33,7 +33,9 @@ pub(super) fn header(settled: &Settled, machine: &MachineFingerprint, broker: &B
         Span(plan.warm_up),
     ));
     if usable_cpus().len() < 2 {
-        eprintln!("note    the broker and the load generator share one CPU; treat the results as a smoke test");
+        eprintln!(
+            "note    the broker and the load generator share one CPU; treat the results as a smoke test"
+        );
     }
 }
 

@@ -82,7 +82,10 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<Knobs> {
             Ok(omb.knobs)
         }
         (Some(_), Some(driver)) => {
-            bail!(Usage::new(format!("driver {} requires an OpenMessaging Benchmark workload (YAML)", driver.display())))
+            bail!(Usage::new(format!(
+                "driver {} requires an OpenMessaging Benchmark workload (YAML)",
+                driver.display()
+            )))
         }
         (Some(path), None) => read(path),
     }

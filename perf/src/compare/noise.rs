@@ -165,7 +165,10 @@ pub fn read(store: &Path, hardware_id: &str) -> Result<Option<NoiseFile>, NoiseE
     let file: NoiseFile = serde_json::from_slice(&text)
         .map_err(|e| NoiseError::NotNoise { path: path.clone(), reason: e.to_string() })?;
     if file.schema_version != NOISE_SCHEMA_VERSION {
-        return Err(NoiseError::NotNoise { path, reason: format!("unsupported schema version {}", file.schema_version) });
+        return Err(NoiseError::NotNoise {
+            path,
+            reason: format!("unsupported schema version {}", file.schema_version),
+        });
     }
     Ok(Some(file))
 }

@@ -177,7 +177,10 @@ fn warnings(a: &Side, b: &Side, metrics: &[Compared], choices: &Choices) -> Vec<
     let pairs = a.runs.len().min(b.runs.len());
     for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
         let missing = pairs - row.comparison.pairs;
-        out.push(format!("{}: {missing} of {pairs} pairs lack this metric or have too few samples", row.label));
+        out.push(format!(
+            "{}: {missing} of {pairs} pairs lack this metric or have too few samples",
+            row.label
+        ));
     }
     for name in choices.primary.iter().filter(|name| metrics.iter().all(|row| row.metric != **name)) {
         out.push(format!("{name} was not measured on both sides"));

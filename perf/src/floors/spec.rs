@@ -172,9 +172,11 @@ fn echo(record: usize, pace: EchoPace) -> Spec {
             let rate = units::grouped(records_per_s.round() as u64);
             ("echo_rate".to_string(), FloorUnit::P50Us, format!("open loop, {rate} records/s"))
         }
-        EchoPace::Saturated => {
-            (format!("echo_saturated_{record}"), FloorUnit::MbPerS, "saturated, up to 1 MiB per flush".to_string())
-        }
+        EchoPace::Saturated => (
+            format!("echo_saturated_{record}"),
+            FloorUnit::MbPerS,
+            "saturated, up to 1 MiB per flush".to_string(),
+        ),
     };
     Spec::new(
         id,

@@ -261,7 +261,9 @@ impl Client {
         if is_hang_up(&source) && api == ApiKey::ApiVersions {
             let guess = match self.access.tls {
                 None => format!("the broker closed the connection; if this listener uses TLS, {USE_TLS}"),
-                Some(_) => "the broker closed the connection; it may require a trusted client certificate".to_owned(),
+                Some(_) => {
+                    "the broker closed the connection; it may require a trusted client certificate".to_owned()
+                }
             };
             source = io::Error::new(source.kind(), guess);
         } else if is_hang_up(&source)
@@ -275,6 +277,9 @@ impl Client {
                  or -X sasl.mechanism, -X user and -X pass"
             );
             return ClientError::Access { address, reason };
+        } else if source.kind() == io::ErrorKind::UnexpectedEof {
+            // The standard library's text, "failed to fill whole buffer", does not name the cause.
+            source = io::Error::new(source.kind(), "the broker closed the connection");
         }
         ClientError::Io { address, api, source }
     }

@@ -239,8 +239,10 @@ impl Consumer {
         while link.socket.fill()? {
             while let Some(frame) = link.socket.frame()? {
                 let now_ns = super::clock::now_ns();
-                let asked_ns =
-                    link.asked_ns.take().ok_or(LoadError::Unexpected { what: "a response without a pending request" })?;
+                let asked_ns = link
+                    .asked_ns
+                    .take()
+                    .ok_or(LoadError::Unexpected { what: "a response without a pending request" })?;
                 if link.asks_starts {
                     let found = take_starts(run, frame, link.correlation_id)?;
                     link.socket.drop_frame();
@@ -299,8 +301,9 @@ fn start_over(partitions: &mut [fetch::Partition], ends: &[i64], group: usize, t
 fn move_on(link: &mut Link, found: &[(i32, i64)], run: &Run, checker: &mut Checker) -> Result<(), LoadError> {
     for lost in std::mem::take(&mut link.adrift) {
         let start = found.iter().find(|(partition, _)| *partition == lost).map(|(_, offset)| *offset);
-        let start = start
-            .ok_or(LoadError::Unexpected { what: "a ListOffsets response without the requested partition" })?;
+        let start = start.ok_or(LoadError::Unexpected {
+            what: "a ListOffsets response without the requested partition",
+        })?;
         let at = link.partitions.iter().position(|p| p.partition == lost).expect("it was asked for");
         let partition = &mut link.partitions[at];
         if start >= partition.fetch_offset {

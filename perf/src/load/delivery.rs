@@ -275,7 +275,8 @@ impl Delivery {
                     link.free_ns = now_ns;
                 }
                 let sent = link.inflight.pop_front().filter(|i| i.correlation_id == answer.correlation_id);
-                let mut sent = sent.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
+                let mut sent =
+                    sent.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
                 if answer.error.is_err() {
                     // The one before it was refused and waits.
                     let early = answer.error == ErrorCode::OutOfOrderSequenceNumber

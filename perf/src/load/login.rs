@@ -27,7 +27,9 @@ const LIFETIME_SHARE: f64 = 0.7;
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum LoginError {
-    #[error("the broker does not offer SASL mechanism {asked}, only {offered}; choose one with -X sasl.mechanism=NAME")]
+    #[error(
+        "the broker does not offer SASL mechanism {asked}, only {offered}; choose one with -X sasl.mechanism=NAME"
+    )]
     Mechanism { asked: &'static str, offered: String },
     #[error("this listener does not use SASL; use -X security.protocol=PLAINTEXT or SSL")]
     NotWanted,

@@ -340,23 +340,19 @@ pub enum PlanError {
     OutOfRange { name: &'static str, got: usize, min: usize, max: usize },
     #[error("the rate must be a positive number of records per second, not {0}")]
     Rate(f64),
-    #[error(
-        "--warmup-window must be at least 1 ms and --warmup-tolerance between 0 and 1"
-    )]
+    #[error("--warmup-window must be at least 1 ms and --warmup-tolerance between 0 and 1")]
     WarmRule,
     #[error("the fraction of the maximum rate must be above 0 % and at most 100 %, not {} %", .0 * 100.0)]
     Share(f64),
-    #[error(
-        "in a rate plan, every duration and the first rate (also used for the warm-up) must be above 0"
-    )]
+    #[error("in a rate plan, every duration and the first rate (also used for the warm-up) must be above 0")]
     Stages,
-    #[error(
-        "--rate-plan, --batch-records and --key-spread require an open loop; give a rate with --rate"
-    )]
+    #[error("--rate-plan, --batch-records and --key-spread require an open loop; give a rate with --rate")]
     NeedsRate,
     #[error("--catch-up reads preloaded records while producers run; use --mode both and --preload")]
     CatchUp,
-    #[error("writing records before the run requires acknowledgements to learn their offsets; use --acks 1 or all")]
+    #[error(
+        "writing records before the run requires acknowledgements to learn their offsets; use --acks 1 or all"
+    )]
     PreparedWithoutAcks,
     #[error("preloaded records are not consumed in --mode produce; use --mode both")]
     PreloadUnread,
@@ -372,7 +368,7 @@ pub enum PlanError {
         "transactions need idempotent producers: --acks all, --depth 5 or less, and no --idempotence false"
     )]
     TransactionNeedsIdempotence,
-    #[error("--transactional must be at least 1 record, or a time from 1 ms to {} s", TRANSACTION_TIME_MAX.as_secs())]
+    #[error("--transactional must be at least one record or 1 ms, and at most {} s", TRANSACTION_TIME_MAX.as_secs())]
     TransactionSize,
     #[error("a closed loop needs acknowledgements; use --acks 1 or all, or give a rate with --rate")]
     ClosedWithoutAcks,
@@ -404,7 +400,12 @@ impl Plan {
         range("--groups", self.groups, 1, CLIENTS_MAX)?;
         range("--groups times --consumers", self.groups * self.consumers, 0, CLIENTS_MAX)?;
         range("--catch-up", self.catch_up, 0, CLIENTS_MAX)?;
-        range("--partitions times --producers times --groups", self.partitions * self.producers * self.groups, 1, STREAMS_MAX)?;
+        range(
+            "--partitions times --producers times --groups",
+            self.partitions * self.producers * self.groups,
+            1,
+            STREAMS_MAX,
+        )?;
         range("--batch-records", self.batch_records as usize, 1, 1 << 20)?;
         range("--keys", self.keys as usize, 0, self.key_spread.keys_max())?;
         self.check_pace()?;

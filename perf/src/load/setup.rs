@@ -179,7 +179,8 @@ pub fn await_topic(
             Err(e) => return Err(e),
         }
         if Instant::now() > deadline {
-            let what = format!("topic {name} still has partitions without a leader after {LEADERS_TIMEOUT:?}");
+            let what =
+                format!("topic {name} still has partitions without a leader after {LEADERS_TIMEOUT:?}");
             return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
         }
         std::thread::sleep(LEADERS_POLL);

@@ -162,7 +162,9 @@ pub(super) fn objection(error: &io::Error) -> Option<String> {
              ssl.endpoint.identification.algorithm=none"
         }
         Error::InvalidCertificate(Expired | ExpiredContext { .. }) => "",
-        Error::InvalidCertificate(_) => "; specify the CA that signed the certificate with -X ssl.ca.location=FILE",
+        Error::InvalidCertificate(_) => {
+            "; specify the CA that signed the certificate with -X ssl.ca.location=FILE"
+        }
         Error::AlertReceived(
             CertificateRequired | BadCertificate | CertificateUnknown | UnknownCA | DecryptError,
         ) => {

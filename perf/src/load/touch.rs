@@ -114,7 +114,9 @@ fn write(
     expected.sort_unstable();
     got.sort_unstable();
     if expected != got {
-        return Err(LoadError::Unexpected { what: "a Produce response for different partitions than requested" });
+        return Err(LoadError::Unexpected {
+            what: "a Produce response for different partitions than requested",
+        });
     }
     Ok(answered)
 }

@@ -108,10 +108,7 @@ fn share(document: &Document, cluster: &Cluster, both: &Replication) -> Option<S
         share if share > 0.0 => format!("replication overhead is {} of the {what}", units::percent(share)),
         _ => format!("replication had no measurable effect on the {what}"),
     };
-    Some(format!(
-        "{takes}: {with} with {} replicas, {without} with one (interleaved runs)",
-        cluster.replicas
-    ))
+    Some(format!("{takes}: {with} with {} replicas, {without} with one (interleaved runs)", cluster.replicas))
 }
 
 fn failover(seen: &Failover) -> String {
@@ -154,7 +151,7 @@ mod tests {
     fn a_report_says_what_replication_takes_who_was_killed_and_what_is_missing() {
         let mut document = sample::run(7).document;
         let said = sentences(&document);
-        assert!(said[0].starts_with("replication takes 3"), "{said:?}");
+        assert!(said[0].starts_with("replication overhead is 3"), "{said:?}");
         assert!(said[1].contains("share 2 CPUs"), "{said:?}");
         assert!(
             said[2].contains("killed after 15.0 s") && said[2].ends_with("812 ms at most · 0 lost"),
@@ -164,7 +161,7 @@ mod tests {
         document.cluster = None;
         assert_eq!(
             sentences(&document),
-            ["2 partitions changed their leader: producers waited 812 ms at most · 1,200 lost"]
+            ["2 partitions changed leader: producers waited 812 ms at most · 1,200 lost"]
         );
     }
 }

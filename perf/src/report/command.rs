@@ -15,10 +15,10 @@ use crate::report::{curve, page, run};
 use crate::versus;
 
 const AFTER: &str = "\
-Verdicts: faster, slower, no change found (with the smallest change that could have been seen). A change counts
-when its 95 % interval excludes none and it lies beyond the machine's noise floor. Five pairs are needed.
+The verdict is faster, slower or no change found (with the smallest detectable change). It needs five pairs of runs.
+A change is reported if its 95 % confidence interval excludes zero and it exceeds the machine's noise floor.
 
-Exit codes: 0 no regression · 3 the runs are unlike · 5 a data check failed · 6 too few pairs · 10 regression";
+Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed · 6 too few pairs · 10 regression";
 
 /// `ringlog report`
 #[derive(Args, Clone, Debug)]
@@ -155,8 +155,9 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
         page::versus(&versus::document::read(dir)?, dir)
     } else if dir.join("comparison.json").is_file() {
         let text = std::fs::read_to_string(dir.join("comparison.json"))?;
-        let document = serde_json::from_str(&text)
-            .with_context(|| format!("{} is not a valid comparison", dir.join("comparison.json").display()))?;
+        let document = serde_json::from_str(&text).with_context(|| {
+            format!("{} is not a valid comparison", dir.join("comparison.json").display())
+        })?;
         page::comparison(&document, &side(&dir.join("a"))?, &side(&dir.join("b"))?, dir)
     } else if dir.join("curve.json").is_file() {
         page::curve(&curve::read(dir)?)

@@ -105,9 +105,9 @@ fn throughput(out: &mut String, document: &Document) {
 fn disk(out: &mut String, document: &Document) {
     let Some(disk) = &document.disk else { return };
     let rate = |bytes| units::significant(per_s(bytes, disk.window_s) / 1e6);
-    let times = disk.write_amplification.map_or_else(String::new, |times| {
-        format!(" · write amplification {}", units::significant(times))
-    });
+    let times = disk
+        .write_amplification
+        .map_or_else(String::new, |times| format!(" · write amplification {}", units::significant(times)));
     let flush =
         disk.total.flush_us.map_or_else(String::new, |us| format!(", {} µs each", units::significant(us)));
     let _ = writeln!(
@@ -118,6 +118,22 @@ fn disk(out: &mut String, document: &Document) {
         units::significant(per_s(disk.total.flushes, disk.window_s)),
         units::significant(disk.total.queue_depth),
     );
+}
+
+/// Explains in parentheses why more records were read than sent. Empty if there is nothing to explain.
+pub(super) fn repeated_reads_note(document: &Document) -> String {
+    let read_after_failover = document.failover.as_ref().is_some_and(|failover| failover.lost.is_some());
+    let causes = [
+        (document.load.groups > 1, "each consumer group reads every record"),
+        (document.catch_up.is_some(), "catch-up consumers read the preload repeatedly"),
+        (document.throughput.records == 0, "consumers read the preload repeatedly"),
+        (read_after_failover, "a second pass verified every record after the failover"),
+    ];
+    let causes: Vec<&str> = causes.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text).collect();
+    if causes.is_empty() || document.check.found.read <= document.check.sent {
+        return String::new();
+    }
+    format!(" ({})", causes.join("; "))
 }
 
 fn check(out: &mut String, document: &Document) {
@@ -131,8 +147,9 @@ fn check(out: &mut String, document: &Document) {
     let counts = match check.verdict {
         CheckVerdict::NotChecked => "not read back".to_string(),
         _ => format!(
-            "{} read{expired} · {} lost · {} duplicate · {} reordered · {} corrupt",
+            "{} read{}{expired} · {} lost · {} duplicate · {} reordered · {} corrupt",
             units::grouped(check.found.read),
+            repeated_reads_note(document),
             units::grouped(check.found.lost),
             units::grouped(check.found.duplicate),
             units::grouped(check.found.reordered),

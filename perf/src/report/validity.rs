@@ -70,7 +70,9 @@ pub fn rest(document: &Document) -> Option<Rest> {
     let moved = moved.unwrap_or(document.throughput);
     if moved.records > 0 {
         let rate = units::significant(moved.mb_per_s);
-        holds.push(format!("throughput is a lower bound: this broker can handle at least {rate} MB/s on this machine"));
+        holds.push(format!(
+            "throughput is a lower bound: this broker can handle at least {rate} MB/s on this machine"
+        ));
     }
     let p99 = document.produce.response_us.or(document.fetch_us).and_then(|us| us.p99);
     if let Some(us) = p99.filter(|_| (taken || late) && kept_up(validity.achieved_share)) {
@@ -100,7 +102,8 @@ pub fn rest(document: &Document) -> Option<Rest> {
             command(document, "null", &[]),
         ));
         next.push((
-            "to evaluate a change, use interleaved runs, in which steal time affects both sides equally".to_string(),
+            "to evaluate a change, use interleaved runs, in which steal time affects both sides equally"
+                .to_string(),
             "ringlog bench compare partitions=6 partitions=60".to_string(),
         ));
     }

@@ -13,9 +13,10 @@ pub(crate) struct Certificate(NamedTempFile);
 impl Certificate {
     /// A new one for 127.0.0.1.
     pub(crate) fn new() -> anyhow::Result<Certificate> {
-        let made =
-            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).context("cannot make a certificate")?;
-        let mut file = NamedTempFile::with_suffix(".pem").context("cannot create a file for a certificate")?;
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])
+            .context("cannot make a certificate")?;
+        let mut file =
+            NamedTempFile::with_suffix(".pem").context("cannot create a file for a certificate")?;
         write!(file, "{}{}", made.signing_key.serialize_pem(), made.cert.pem())?;
         Ok(Certificate(file))
     }

@@ -44,7 +44,7 @@ pub(super) const ALL: &[(Key, &[&str], &str)] = &[
         &["security.protocol"],
         "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; inferred from other settings by default",
     ),
-    (Key::TlsEnabled, &["Set to true to use TLS"], "true: TLS"),
+    (Key::TlsEnabled, &["tls.enabled"], "Set to true to use TLS"),
     (
         Key::TrustFile,
         &["ssl.truststore.location", "ssl.ca.location", "tls.ca"],
@@ -55,7 +55,11 @@ pub(super) const ALL: &[(Key, &[&str], &str)] = &[
     (Key::StoreFile, &["ssl.keystore.location"], "Client key and certificate: PEM, PKCS12 or JKS"),
     (Key::StorePassword, &["ssl.keystore.password"], "Keystore password"),
     (Key::CertificateFile, &["ssl.certificate.location", "tls.cert"], "Client certificate: a PEM file"),
-    (Key::CertificateText, &["ssl.keystore.certificate.chain", "ssl.certificate.pem"], "Client certificate as PEM text"),
+    (
+        Key::CertificateText,
+        &["ssl.keystore.certificate.chain", "ssl.certificate.pem"],
+        "Client certificate as PEM text",
+    ),
     (Key::PrivateFile, &["ssl.key.location", "tls.key"], "Client private key: a PEM file"),
     (Key::PrivateText, &["ssl.keystore.key", "ssl.key.pem"], "Client private key as PEM text"),
     (Key::PrivatePassword, &["ssl.key.password"], "Private key password"),

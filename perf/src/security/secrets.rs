@@ -25,7 +25,9 @@ pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
     PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
         .read_into(|name, value| found.push((name, value.trim().to_owned())))
         // Its own words may quote the line.
-        .map_err(|e| anyhow!("line {} of {} is not a valid property", e.line_number().unwrap_or(1), path.display()))?;
+        .map_err(|e| {
+            anyhow!("line {} of {} is not a valid property", e.line_number().unwrap_or(1), path.display())
+        })?;
     Ok(found)
 }
 

@@ -51,7 +51,10 @@ fn trusted(settings: &Settings) -> anyhow::Result<Vec<CertificateDer<'static>>> 
         (Some(path), _) => of(&read(path)?, Key::TrustFile)?,
         (None, Some(text)) => of(&in_lines(text), Key::TrustText)?,
     };
-    ensure!(!found.is_empty(), "no certificate authority was found; specify one with -X ssl.ca.location=FILE");
+    ensure!(
+        !found.is_empty(),
+        "no certificate authority was found; specify one with -X ssl.ca.location=FILE"
+    );
     Ok(found)
 }
 

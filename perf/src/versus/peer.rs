@@ -111,7 +111,11 @@ impl Peer {
     pub(super) fn read(dir: &Path, name: &str) -> anyhow::Result<Peer> {
         let path = dir.join(format!("{name}.toml"));
         let text = std::fs::read_to_string(&path).with_context(|| {
-            format!("unknown broker {name}: cannot read {}; available brokers: {}", path.display(), known(dir))
+            format!(
+                "unknown broker {name}: cannot read {}; available brokers: {}",
+                path.display(),
+                known(dir)
+            )
         })?;
         let mut peer: Peer = toml::from_str(&text).with_context(|| path.display().to_string())?;
         anyhow::ensure!(!peer.start.command.is_empty(), "{}: start.command is empty", path.display());

@@ -60,9 +60,15 @@ pub(super) fn fetch(peer: &Peer, place: &Place) -> anyhow::Result<PathBuf> {
     words.set("here", peer.here.to_string_lossy());
     words.set("home", home.to_string_lossy());
     for step in &fetch.steps {
-        step_by(step, &words, &home).with_context(|| format!("cannot fetch {} {}", peer.title, peer.version))?;
+        step_by(step, &words, &home)
+            .with_context(|| format!("cannot fetch {} {}", peer.title, peer.version))?;
     }
-    anyhow::ensure!(home.join(&fetch.proof).exists(), "the download of {} does not contain {}", peer.title, fetch.proof);
+    anyhow::ensure!(
+        home.join(&fetch.proof).exists(),
+        "the download of {} does not contain {}",
+        peer.title,
+        fetch.proof
+    );
     Ok(home)
 }
 
@@ -198,7 +204,8 @@ impl Running {
             self.signal(Signal::CONT);
             self.asleep = false;
         }
-        self.await_ready(AWAKE_TIMEOUT).with_context(|| format!("{} did not respond after SIGCONT", self.peer.title))
+        self.await_ready(AWAKE_TIMEOUT)
+            .with_context(|| format!("{} did not respond after SIGCONT", self.peer.title))
     }
 
     /// Ends it in order, or after its time without.
@@ -252,7 +259,8 @@ fn spawn_on(cpus: &[u32], command: &mut Command) -> anyhow::Result<Child> {
     cpus.iter().for_each(|cpu| set.set(*cpu as usize));
     std::thread::scope(|scope| {
         let starter = scope.spawn(|| -> anyhow::Result<Child> {
-            rustix::thread::sched_setaffinity(None, &set).context("cannot pin the broker to the CPUs in --broker-cores")?;
+            rustix::thread::sched_setaffinity(None, &set)
+                .context("cannot pin the broker to the CPUs in --broker-cores")?;
             Ok(command.spawn()?)
         });
         starter.join().map_err(|_| anyhow::anyhow!("the thread that starts the broker panicked"))?

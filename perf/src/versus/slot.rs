@@ -108,19 +108,22 @@ impl Load<'_> {
         let (log, document) = (File::create(out.join("bench.log"))?, out.join("report.json"));
         if document.exists() {
             // Of a try before: it must not pass for this one's.
-            std::fs::remove_file(&document).with_context(|| format!("cannot remove {}", document.display()))?;
+            std::fs::remove_file(&document)
+                .with_context(|| format!("cannot remove {}", document.display()))?;
         }
-        let mut child = std::process::Command::new(std::env::current_exe().context("cannot locate the ringlog executable")?)
-            .args(self.arguments())
-            .arg("--out")
-            .arg(out)
-            // It is meant for the user's own brokers.
-            .env_remove(crate::security::CONFIG_VARIABLE)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .context("cannot start the load")?;
+        let mut child = std::process::Command::new(
+            std::env::current_exe().context("cannot locate the ringlog executable")?,
+        )
+        .args(self.arguments())
+        .arg("--out")
+        .arg(out)
+        // It is meant for the user's own brokers.
+        .env_remove(crate::security::CONFIG_VARIABLE)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(log)
+        .spawn()
+        .context("cannot start the load")?;
         let warm = self.warm.map_or(Duration::ZERO, |rule| rule.warm_max.0);
         let deadline = Instant::now() + self.duration + warm + OVERTIME;
         let mut told = false;
@@ -142,7 +145,10 @@ impl Load<'_> {
         }
         let text = std::fs::read_to_string(&document).map_err(|_| {
             let said = std::fs::read_to_string(out.join("bench.log")).unwrap_or_default();
-            anyhow::anyhow!("the benchmark exited with {status} and wrote no report; last output: {}", last_words(&said))
+            anyhow::anyhow!(
+                "the benchmark exited with {status} and wrote no report; last output: {}",
+                last_words(&said)
+            )
         })?;
         let report: Value = serde_json::from_str(&text).context("cannot read the load's report")?;
         // Broken data is a result, whatever ended the load.

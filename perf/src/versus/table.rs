@@ -163,7 +163,7 @@ mod tests {
         let folder = std::mem::replace(&mut row.slots[0].folder, "another/01-ours".to_string());
         assert!(folder.starts_with(&row.name), "{folder}");
         let said = time(&row);
-        assert!(said.contains("in 2 slots, 1 of them another row's too: 60 measured"), "{said}");
+        assert!(said.contains("in 2 runs, 1 shared with another row: 60 measured"), "{said}");
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
         let mut document = crate::versus::sample::document();
         document.brokers.clear();
         let text = markdown(&document);
-        assert!(text.starts_with("| row | figure | Ringlog 0.1.0 | Sample 1.0 |"), "{text}");
+        assert!(text.starts_with("| row | metric | Ringlog 0.1.0 | Sample 1.0 |"), "{text}");
     }
 
     #[test]
@@ -193,9 +193,9 @@ mod tests {
         assert_eq!(said(&row), "1 (flushed)", "this build beside itself");
         let beside = row.theirs.as_mut().expect("just set");
         beside.workload = "durable-1p".to_string();
-        assert_eq!(said(&row), "1 (ours, durable-1p)");
+        assert_eq!(said(&row), "1 (Ringlog, durable-1p)");
         row.theirs.as_mut().expect("still set").mode = "relaxed".to_string();
-        assert_eq!(said(&row), "1 (ours, relaxed)");
+        assert_eq!(said(&row), "1 (Ringlog, relaxed)");
     }
 
     #[test]

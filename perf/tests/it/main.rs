@@ -1,3 +1,3 @@
-//! The lab's outputs as other programs read them.
+//! Tests of the report files that other programs read.
 
 mod report;

@@ -122,11 +122,23 @@ fn the_schema_has_exactly_these_keys() {
 
 #[test]
 fn every_key_is_described() {
-    let schema = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("report-schema.md"))
-        .expect("perf/report-schema.md");
+    let schema =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/report-schema.md"))
+            .expect("docs/reference/report-schema.md");
     for path in include_str!("../data/report_keys.txt").lines() {
         let name = path.rsplit('.').next().expect("a name");
         assert!(schema.contains(&format!("`{name}`")), "{path} is not described");
+    }
+}
+
+#[test]
+fn the_second_read_pass_after_a_failover_is_explained() {
+    let mut run = SAMPLE.clone();
+    run.document.failover.as_mut().expect("the sample has a failover").lost = Some(0);
+    for (passes, explained) in [(1, false), (2, true)] {
+        run.document.check.found.read = passes * run.document.check.sent;
+        assert_eq!(summary::summary(&run).contains("a second pass"), explained);
+        assert_eq!(page::page(&run).contains("a second pass"), explained);
     }
 }
 
@@ -328,7 +340,7 @@ fn fetch_latency_is_shown_only_by_a_run_that_only_read() {
 #[test]
 fn what_was_not_measured_has_no_section() {
     let mut run = SAMPLE.clone();
-    let sections = ["Share of the machine's limits", "Stages in the broker", "CPU per core", "Warm-up"];
+    let sections = ["Hardware limits", "Stages in the broker", "CPU per core", "Warm-up"];
     let page = written(&run).2;
     assert!(sections.iter().all(|section| page.contains(&format!("<h2>{section}</h2>"))));
     (run.document.floors, run.document.warm_up, run.document.broker.stages) = (None, None, None);
@@ -359,7 +371,7 @@ fn a_run_that_measured_nothing_still_leaves_a_report() {
     run.document.partial = true;
     let (dir, document, page) = written(&run);
     assert_eq!(document["check"]["verdict"], "not_checked");
-    assert!(page.contains("No latency was recorded") && page.contains("nothing is known about the data"));
+    assert!(page.contains("No latency was recorded") && page.contains("the data was not verified"));
     assert!(!dir.path().join("end_to_end.hgrm").exists());
     assert!(summary::summary(&run.clone().concluded()).contains("not read back"));
 }
@@ -380,7 +392,7 @@ fn figures_on_the_page_of_a_curve_equal_curve_json() {
     let shown = |key: &str| figures.iter().any(|(found, ..)| found == key);
     assert!(shown("found.records_per_s") && shown("max_records_per_s"));
     assert!((0..curve.points.len()).all(|point| shown(&format!("points.{point}.response_us.p999"))));
-    assert_eq!(page.matches("did not hold</span>").count(), 2);
+    assert_eq!(page.matches(">failed</span>").count(), 2);
     assert!(page.contains("p99.9 ≤ 20ms") && page.contains("class=\"hollow s1\""));
     assert!(!page.contains("http:") && !page.contains("https:") && !page.contains("<script"));
 }

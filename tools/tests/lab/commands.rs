@@ -125,7 +125,7 @@ fn sides_that_are_equal_or_nothing_at_all_are_refused() {
     for (sides, words) in [
         (&["partitions=2", "partitions=2"][..], "A and B are the same"),
         (&[], "A and B are the same"),
-        (&["nothing", "partitions=2"], "neither NAME=VALUE"),
+        (&["nothing", "partitions=2"], "not NAME=VALUE"),
         (&["log.segment.bites=1"], "log.segment.bites"),
     ] {
         let output = ringlog(&place, &[&["bench", "compare"], sides].concat());
@@ -142,7 +142,7 @@ fn a_noise_floor_that_cannot_be_had_is_given_up_after_the_second_run() {
     let output = ringlog(&place, &[&command[..], &SHORT].concat());
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(6), "{said}");
-    assert!(said.contains("2 of 2 runs do not count") && said.contains("What to do next"), "{said}");
+    assert!(said.contains("2 of 2 runs were invalid") && said.contains("What to do next"), "{said}");
     assert!(place.path().join("out/02/report.json").is_file() && !place.path().join("out/03").exists());
 }
 
@@ -153,12 +153,12 @@ fn a_run_that_does_not_count_says_what_still_holds_and_what_to_type() {
     let output = ringlog(&place, &[&command[..], &SHORT[..6]].concat());
     let said = text(&output.stdout);
     assert_eq!(output.status.code(), Some(6), "{said}");
-    for words in ["INVALID", "What still holds:", "lower bound", "What to do next:", "ringlog bench "] {
+    for words in ["INVALID", "Usable results:", "lower bound", "What to do next:", "ringlog bench "] {
         assert!(said.contains(words), "{words}: {said}");
     }
     let page = fs::read_to_string(place.path().join("out/index.html")).expect("a page");
     for words in
-        ["What still holds", "lower bound", "What to do next", "<code><span class=\"arg\">ringlog</span>"]
+        ["Usable results", "lower bound", "What to do next", "<code><span class=\"arg\">ringlog</span>"]
     {
         assert!(page.contains(words), "{words}");
     }

@@ -147,8 +147,8 @@ fn equal_sides_say_what_could_have_been_seen() {
     two_sides(root.path(), &STEADY, &[1.01, 0.99, 1.0, 0.995, 1.005]);
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(0), "{}", said.err);
-    assert!(said.out.contains("no change found (could have seen 3.0 %)"), "{}", said.out);
-    assert!(said.out.contains("none is stored for this machine"), "{}", said.out);
+    assert!(said.out.contains("no change found (detection limit 3.0 %)"), "{}", said.out);
+    assert!(said.out.contains("not measured on this machine"), "{}", said.out);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn unlike_runs_are_refused_unless_forced() {
     let changes: [(&str, Change); 4] = [
         ("the machines differ", |report| report.machine.hardware_id = "0000ffff".to_string()),
         ("the workloads differ", |report| report.workload = "another".to_string()),
-        ("acknowledgements mean different things", |report| {
+        ("the durability modes differ", |report| {
             report.durability = DurabilityMode::Unknown { acks: Acks::All }.into();
         }),
         ("the load differs in batch_bytes", |report| report.load.batch_bytes *= 2),
@@ -185,7 +185,7 @@ fn unlike_runs_are_refused_unless_forced() {
         assert!(said.err.contains(words) && said.out.is_empty(), "{words}: {}", said.err);
         let forced = compared(root.path(), &["--force"]);
         assert_eq!(forced.code, Some(0), "{words}: {}", forced.err);
-        assert!(forced.out.contains("compared by force"), "{words}: {}", forced.out);
+        assert!(forced.out.contains("compared with --force"), "{words}: {}", forced.out);
     }
 }
 
@@ -226,7 +226,11 @@ fn an_invalid_run_is_kept_and_said() {
     keep(&b, &late);
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(10), "{}", said.err);
-    assert!(said.out.contains("run run-09 is invalid: the rate was not reached; it is kept"), "{}", said.out);
+    assert!(
+        said.out.contains("run run-09 is invalid: the rate was not reached; it is still included"),
+        "{}",
+        said.out
+    );
 }
 
 #[test]
@@ -250,12 +254,12 @@ fn a_change_within_the_stored_noise_is_no_change() {
     assert_eq!(compared(root.path(), &["--noise", "elsewhere"]).code, Some(10), "without the floor");
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(0), "{}", said.out);
-    assert!(said.out.contains("12 equal runs of this workload"), "{}", said.out);
+    assert!(said.out.contains("12 identical runs of this workload"), "{}", said.out);
     // Where a checkout has floors, they are read as before.
     fs::create_dir_all(root.path().join("perf")).expect("a folder");
     fs::rename(root.path().join("home/ringlog/noise"), root.path().join("perf/noise")).expect("moved");
     let said = compared(root.path(), &[]);
-    assert!(said.out.contains("12 equal runs of this workload"), "{}", said.out);
+    assert!(said.out.contains("12 identical runs of this workload"), "{}", said.out);
 }
 
 #[test]
@@ -269,11 +273,11 @@ fn disturbed_runs_make_a_floor_only_where_that_is_asked_for() {
     };
     folder(root.path(), "same", &(0..10).map(taken).collect::<Vec<_>>());
     let said = ringlog(root.path(), &["report", "noise", "same"]);
-    assert!(said.code == Some(6) && said.err.contains("holds 0 valid runs"), "{}", said.err);
+    assert!(said.code == Some(6) && said.err.contains("contains 0 valid runs"), "{}", said.err);
     assert_eq!(ringlog(root.path(), &["report", "noise", "same", "--disturbed"]).code, Some(0));
     two_sides(root.path(), &STEADY, &STEADY);
     let said = compared(root.path(), &[]);
-    assert!(said.out.contains("10 of them disturbed"), "{}", said.out);
+    assert!(said.out.contains("10 of them with high CPU steal time"), "{}", said.out);
 }
 
 #[test]
@@ -282,7 +286,7 @@ fn noise_needs_ten_equal_runs() {
     two_sides(root.path(), &STEADY, &STEADY);
     let said = ringlog(root.path(), &["report", "noise", "a"]);
     assert_eq!(said.code, Some(6));
-    assert!(said.err.contains("holds 5 valid runs; a noise floor needs 10"), "{}", said.err);
+    assert!(said.err.contains("contains 5 valid runs; a noise floor needs 10"), "{}", said.err);
 }
 
 #[test]
@@ -318,11 +322,11 @@ fn slips_of_the_user_have_exit_code_2() {
     two_sides(root.path(), &STEADY, &STEADY);
     fs::create_dir(root.path().join("empty")).expect("a folder");
     for (args, words) in [
-        (vec!["report", "compare", "a", "empty"], "holds no run"),
+        (vec!["report", "compare", "a", "empty"], "contains no run"),
         (vec!["report", "compare", "a", "nowhere"], "cannot list nowhere"),
         (
             vec!["report", "compare", "a", "b", "--metric", "p42"],
-            "there is no metric `p42`; there are throughput",
+            "unknown metric `p42`; available metrics: throughput",
         ),
     ] {
         let said = ringlog(root.path(), &args);
@@ -331,7 +335,7 @@ fn slips_of_the_user_have_exit_code_2() {
     }
     let unmeasured = compared(root.path(), &["--metric", "fetch_p99"]);
     assert_eq!(unmeasured.code, Some(6), "{}", unmeasured.err);
-    assert!(unmeasured.out.contains("measured by neither"), "{}", unmeasured.out);
+    assert!(unmeasured.out.contains("not measured on both sides"), "{}", unmeasured.out);
 }
 
 #[test]
@@ -344,7 +348,7 @@ fn files_that_do_not_belong_together_are_refused() {
     fs::write(&log, shorter[..shorter.len() - 1].join("\n") + "\n").expect("written");
     let said = compared(root.path(), &[]);
     assert_eq!(said.code, Some(1));
-    assert!(said.err.contains("latency.hlog holds 12000 samples of produce.response"), "{}", said.err);
+    assert!(said.err.contains("latency.hlog has 12000 samples of produce.response"), "{}", said.err);
     fs::write(&log, text.replace("HIST", "HISt")).expect("written");
     let said = compared(root.path(), &[]);
     assert!(said.code == Some(1) && said.err.contains("is not an interval histogram"), "{}", said.err);

@@ -1,5 +1,5 @@
-//! The lab's commands that make or compare many runs. Every run takes its real time and both cores, so they run by name only:
-//! `cargo test --workspace --test lab`.
+//! Tests of the benchmark commands that make or compare many runs. They run in real time and need two cores, so they
+//! must be selected by name: `cargo test --workspace --test lab`.
 
 mod commands;
 mod compare;

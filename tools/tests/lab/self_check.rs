@@ -45,5 +45,5 @@ fn a_stop_that_cannot_be_seen_is_refused() {
         .expect("the binary runs");
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    assert!(said.contains("does not show at p99"), "{said}");
+    assert!(said.contains("too short to affect p99"), "{said}");
 }

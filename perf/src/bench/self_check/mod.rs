@@ -90,9 +90,10 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
     for (name, q) in PERCENTILES {
         if demanded(q, window, stop).is_none() {
             let least = window.mul_f64(1.0 - q);
-            let reason =
-                format!("--stop {stop:?} is too short to affect {name} in a run of {window:?}; it must exceed \
-                     {least:?}");
+            let reason = format!(
+                "--stop {stop:?} is too short to affect {name} in a run of {window:?}; it must exceed \
+                     {least:?}"
+            );
             return Err(exit::Usage::new(reason).into());
         }
     }
@@ -155,7 +156,8 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     let core = cpus.first().copied().unwrap_or(0).to_string();
     let broker = Broker::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;
     plan.brokers = vec![broker.address.clone()];
-    let pid = i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
+    let pid =
+        i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
 
     let stop = crate::stop::on_signal()?;
     let (begun, begins) = channel();
@@ -227,18 +229,16 @@ fn print(proof: &Proof) {
     }
     println!(" expected     calculated from the actual pause: pause - (1 - q) x duration");
     println!(" measured     from the scheduled send, with every sample in one histogram");
+    println!(" averaged     the mean of per-second percentiles, which hides a single bad second");
+    println!(" actual send  from the actual send, which omits the time that records waited to be sent");
     println!(
-        " averaged     the mean of per-second percentiles, which hides a single bad second"
+        " slowest response {} ms, outside the pause {} ms",
+        ms(proof.max_us),
+        ms(proof.elsewhere_max_us)
     );
-    println!(
-        " actual send  from the actual send, which omits the time that records waited to be sent"
-    );
-    println!(" slowest response {} ms, outside the pause {} ms", ms(proof.max_us), ms(proof.elsewhere_max_us));
     let least = proof.rows.iter().map(|row| row.demanded_us).fold(f64::MAX, f64::min);
     if !proof.holds && proof.elsewhere_max_us > TOLERANCE * least {
-        println!(
-            " latency was also high outside the pause; repeat the check on an idle machine"
-        );
+        println!(" latency was also high outside the pause; repeat the check on an idle machine");
     }
     let verdict = if proof.holds { "PASSED" } else { "FAILED" };
     println!(" {verdict}: measured values must be within {:.0} % of the expected values", TOLERANCE * 100.0);

@@ -24,11 +24,7 @@ pub(super) fn settings(document: &Document) -> String {
     }
     let shown = &document.settings[..document.settings.len().min(SETTINGS_SHOWN_MAX)];
     let (left, right) = shown.split_at(shown.len().div_ceil(2));
-    let more = if shown.len() < document.settings.len() {
-        " See report.json for the full list."
-    } else {
-        ""
-    };
+    let more = if shown.len() < document.settings.len() { " See report.json for the full list." } else { "" };
     format!(
         "<section>\n<h2>Settings</h2>\n<p class=\"lead\">Effective settings and their sources. \
          Explicitly set values are bold.{more}</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
@@ -247,9 +243,7 @@ pub(super) fn explained(title: &str, entries: &[(&str, String)]) -> String {
 fn durability_words(document: &Document) -> String {
     use crate::report::data::DurabilityMode;
     let meaning = match document.durability.mode {
-        DurabilityMode::Flushed { .. } => {
-            "records were flushed to disk before they were acknowledged."
-        }
+        DurabilityMode::Flushed { .. } => "records were flushed to disk before they were acknowledged.",
         DurabilityMode::Relaxed { .. } => {
             "records were acknowledged once written and flushed later. They survive a broker crash but \
              not a power loss."

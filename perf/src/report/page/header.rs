@@ -7,6 +7,7 @@ use super::html::{escaped, figure};
 use crate::report::calendar;
 use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX, Verdict};
 use crate::report::json::{Document, Percentiles, Rates};
+use crate::report::summary::repeated_reads_note;
 use crate::report::units;
 use crate::report::validity::{self, Rest};
 
@@ -144,12 +145,13 @@ fn check_sentence(document: &Document) -> String {
     let count = |key: &str, value: u64| figure(&format!("check.{key}"), value, &units::grouped(value));
     match check.verdict {
         CheckVerdict::Passed => format!(
-            "{} passed: {} records sent, {} acknowledged, {} read back in order and unchanged ({} lost, \
-             {} duplicate, {} reordered, {} corrupt).",
+            "{} passed: {} records sent, {} acknowledged, {} read back in order and unchanged{}; \
+             {} lost, {} duplicate, {} reordered, {} corrupt.",
             term("Data check", "Data check"),
             count("sent", check.sent),
             count("acked", check.acked),
             count("read", check.found.read),
+            repeated_reads_note(document),
             count("lost", check.found.lost),
             count("duplicate", check.found.duplicate),
             count("reordered", check.found.reordered),

@@ -289,10 +289,9 @@ fn table(document: &CurveDocument, points: &[Ranked<'_>]) -> String {
         );
         let verdict = match (point.held, point.stopped_by) {
             (true, _) => "<span class=\"goal good\">passed</span>".to_string(),
-            (false, bound) => format!(
-                "<span class=\"goal bad\">failed</span> {}",
-                bound.map_or("", |bound| bound.words())
-            ),
+            (false, bound) => {
+                format!("<span class=\"goal bad\">failed</span> {}", bound.map_or("", |bound| bound.words()))
+            }
         };
         let _ = writeln!(rows, "<td class=\"num\">{cpu}</td><td>{verdict}</td></tr>");
     }

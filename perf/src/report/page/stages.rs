@@ -74,12 +74,7 @@ fn flushes(stages: &BrokerStages) -> String {
     type FlushRow<'a> = (&'a str, &'a str, &'a Option<Percentiles>, Shown);
     let rows: [FlushRow<'_>; 2] = [
         ("Bytes per flush", "flush_bytes", &stages.flush_bytes, |bytes| units::bytes(bytes.round() as u64)),
-        (
-            "Acknowledgements per flush",
-            "acks_per_flush",
-            &stages.acks_per_flush,
-            units::significant_trimmed,
-        ),
+        ("Acknowledgements per flush", "acks_per_flush", &stages.acks_per_flush, units::significant_trimmed),
     ];
     for (label, key, figures, shown) in rows {
         let Some(figures) = figures else { continue };

@@ -126,10 +126,7 @@ pub(super) fn drawings(row: &RowDocument, dir: &Path) -> String {
             })
             .collect();
         let axis = if latency { result.label.clone() } else { format!("{}, {}", result.label, result.unit) };
-        figures(
-            slots(&drawn, &axis, latency),
-            "Results in run order. A hollow point is an invalid run.",
-        );
+        figures(slots(&drawn, &axis, latency), "Results in run order. A hollow point is an invalid run.");
     }
     let samples = [Side::Ours, Side::Theirs].map(|side| Samples::of(row, side, dir));
     for (operation, of) in OPERATIONS {

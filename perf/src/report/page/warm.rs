@@ -34,12 +34,8 @@ pub(super) fn warm_up(document: &Document) -> String {
             "It ended when its first window matched the previous run of this load on this broker."
         }
         WarmEnd::Agreed => "It ended when two consecutive windows gave similar results.",
-        WarmEnd::Time => {
-            "<strong>It reached its time limit</strong> before the results were stable."
-        }
-        WarmEnd::Bytes => {
-            "<strong>It reached its byte limit</strong> before the results were stable."
-        }
+        WarmEnd::Time => "<strong>It reached its time limit</strong> before the results were stable.",
+        WarmEnd::Bytes => "<strong>It reached its byte limit</strong> before the results were stable.",
         WarmEnd::Stopped => "It was interrupted.",
     };
     let untouched = match facts.untouched {
