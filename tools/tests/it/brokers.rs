@@ -144,10 +144,10 @@ fn each_of_three_brokers_is_killed_in_turn_and_no_record_is_lost() {
     }
     let said = |cause: &str| brokers.iter().map(|broker| broker.said(cause)).sum::<usize>();
     assert!(
-        said(" is out of reach, or cannot write") > 0,
+        said(" is unreachable or cannot write") > 0,
         "each change of a leader is logged with its cause"
     );
-    until("a replica that is back is logged too", || said("a follower has caught up") > 0);
+    until("a replica that is back is logged too", || said("a follower caught up") > 0);
     let read = ringlog(&all, "consume -t orders --exit", "");
     let mut read: Vec<&str> = read.lines().collect();
     read.sort_unstable();
@@ -324,7 +324,7 @@ fn a_cluster_outlives_the_broker_that_it_began_with() {
     // The same broker on an empty disk joins the others, and votes again.
     drop(first);
     let first = Broker::join(dir.path(), 1, (a, Some(b)), d);
-    first.until_said("this broker votes on the metadata from now on", 1);
+    first.until_said("this broker is now a metadata quorum voter", 1);
 }
 
 #[test]

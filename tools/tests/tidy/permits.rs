@@ -6,7 +6,7 @@ const REQUESTS: &str = "engine/src/node/requests/";
 
 /// What reads a request, or finds a topic.
 const LOOKS: [&str; 6] =
-    ["call.decode(", "Request::decode(", "catalog.topic", "catalog().topic", "image().topic", "named::find"];
+    ["call.decode(", "Request::decode(", "catalog.topic", "catalog().topic", "image().topic", "partition_lookup::find"];
 
 /// What asks the door.
 const ASKS: [&str; 4] = ["permit()", "permit.", "Permit::of(", "reader.may_read("];
@@ -19,7 +19,7 @@ const FREE: [(&str, &str); 7] = [
     ("renew_delegation_token.rs", "the token names who may"),
     ("expire_delegation_token.rs", "the token names who may"),
     ("internal_topics.rs", "no client names these"),
-    ("named.rs", "who calls it is held to the rule"),
+    ("partition_lookup.rs", "who calls it is held to the rule"),
 ];
 
 pub(crate) fn check(source: &Source) -> Option<String> {

@@ -173,7 +173,7 @@ fn a_broker_leaves_once_it_holds_nothing_and_is_stopped() {
             let (code, said) = cluster.remove(asked, node);
             assert!(code == ErrorCode::InvalidRequest && said.contains(why), "{code:?}: {said}");
         };
-        refused(&cluster, 4, "holds replicas of 1 partition(s), of topic orders first");
+        refused(&cluster, 4, "holds replicas of 1 partition(s), including topic orders");
         cluster.delete(1, "orders");
         cluster.universe.pass(Duration::from_secs(1));
         refused(&cluster, 4, "is running: stop it");

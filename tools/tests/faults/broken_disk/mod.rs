@@ -283,9 +283,9 @@ fn a_directory_that_cannot_be_started_on_is_one_sentence_with_the_fix() {
         }
     };
     change(20, 0xEE);
-    assert!(refused(&data).contains("neither checkpoint of core 0 verifies"));
+    assert!(refused(&data).contains("both checkpoints of core 0 are corrupt"));
     change(7, b'9');
-    assert!(refused(&data).contains("is of a later format"));
+    assert!(refused(&data).contains("has a newer format"));
     change(0, b'R');
     std::fs::rename(data.join("node.json"), data.join("moved")).expect("renamed");
     assert!(refused(&data).contains("no node.json"));

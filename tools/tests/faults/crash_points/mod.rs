@@ -290,7 +290,7 @@ fn a_death_between_the_record_of_a_deletion_and_its_files_leaves_nothing_behind(
 
         let process = place.start();
         until("the deleted topic leaves nothing", || directories(&place).len() == 2);
-        assert!(process.said().contains("left of topics that are deleted"), "{step}: {}", process.said());
+        assert!(process.said().contains("leftover files of deleted topics"), "{step}: {}", process.said());
         assert!(unknown.join("00000000000000000000.log").exists(), "{step}");
         for partition in [0, 1] {
             assert_eq!(process.client().list_offset("kept", partition, -1).offset, 3, "{step}");

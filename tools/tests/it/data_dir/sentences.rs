@@ -128,10 +128,10 @@ fn a_checkpoint_says_why_it_does_not_count() {
     };
     type Change = fn(&mut Vec<u8>);
     let cases: [(Change, u64, &str); 4] = [
-        (|bytes| bytes[100] ^= 1, 54, "its checksum fails"),
-        (|bytes| bytes[2] ^= 1, 0, "it does not begin as a checkpoint does"),
-        (|bytes| bytes.truncate(30), 30, "it has 30 bytes, and its header says 58"),
-        (|bytes| bytes.truncate(90), 90, "it has 90 bytes, and its header says"),
+        (|bytes| bytes[100] ^= 1, 54, "checkpoint checksum mismatch"),
+        (|bytes| bytes[2] ^= 1, 0, "invalid checkpoint magic number"),
+        (|bytes| bytes.truncate(30), 30, "found 30 bytes, expected 58"),
+        (|bytes| bytes.truncate(90), 90, "found 90 bytes, expected"),
     ];
     for (change_it, position, words) in cases {
         // A closed directory has nothing in its journal: the older checkpoint alone would lose what it held.
@@ -158,7 +158,7 @@ fn a_checkpoint_says_why_it_does_not_count() {
     let dir = data_dir(1, true);
     change(&dir.path().join("cores/0/checkpoint-0"), |bytes| bytes[7] = b'9');
     let damages = lines_of_later(dir.path());
-    assert!(damages.iter().any(|what| what.contains("a checkpoint of a later format")), "{damages:?}");
+    assert!(damages.iter().any(|what| what.contains("the checkpoint has a newer format")), "{damages:?}");
 }
 
 fn lines_of_later(dir: &Path) -> Vec<String> {
