@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use engine::base::NodeId;
 use engine::config::BrokerSettings;
 use engine::controller::{
-    Context, CreateTopic, create_topics, fence_records, finish_moves, pending_elections, prefer_records,
-    raise_replication,
+    ControllerContext, CreateTopic, complete_reassignments, create_topics, fence_records, pending_elections,
+    preferred_leader_records, raise_replication,
 };
 use engine::metadata::storage::{decode_snapshot, encode_snapshot};
 use engine::metadata::{Image, MetadataRecord, PartitionState};
@@ -60,10 +60,15 @@ fn metadata_alone(shape: Shape) {
         next.apply(&change).expect("it fits");
         next
     });
-    let context = || Context { image, settings: &settings, cores: CORES };
+    let context = || ControllerContext { image, settings: &settings, cores: CORES };
     time("looks for moves, elections and preferred leaders, and there are none", || {
         let raised = raise_replication(context(), "__consumer_offsets", 3);
-        (finish_moves(context()), raised, pending_elections(image, |_| true), prefer_records(image, |_| true))
+        (
+            complete_reassignments(context()),
+            raised,
+            pending_elections(image, |_| true),
+            preferred_leader_records(image, |_| true),
+        )
     });
     let topic = [CreateTopic { partitions: 100, replication_factor: 3, ..CreateTopic::with_defaults("new") }];
     time("a topic of 100 partitions is placed", || create_topics(context(), &topic, true, Uuid::nil));

@@ -80,7 +80,7 @@ async fn measure(
         loop {
             match shard.append(now(), key, &batch) {
                 Ok(appended) => break ticket = Some(appended.ticket),
-                Err(AppendError::NoRoom) => shard.room().await,
+                Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                 Err(error) => panic!("{error}"),
             }
         }

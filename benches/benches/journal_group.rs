@@ -6,7 +6,7 @@ use std::hint::black_box;
 use benches::{batch, compare, key};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use engine::base::{LeaderEpoch, Offset, WallMs};
-use engine::journal::{BatchPlace, FrameBuilder};
+use engine::journal::{BatchPlacement, FrameBuilder};
 
 const BATCHES: usize = 16;
 
@@ -32,7 +32,7 @@ impl Group {
     fn fill(&mut self, batch: &[u8]) {
         for i in 0..BATCHES {
             let offset = Offset(15 * i as i64);
-            let place = BatchPlace {
+            let place = BatchPlacement {
                 key: key(i as i32),
                 generation: 1,
                 leader_epoch: LeaderEpoch(0),

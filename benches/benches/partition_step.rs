@@ -66,7 +66,7 @@ impl Bench {
             let appended = loop {
                 match self.shard.append(Now::default(), key(index), batch) {
                     Ok(appended) => break appended,
-                    Err(AppendError::NoRoom) => {
+                    Err(AppendError::Backpressure) => {
                         Bench::step(&mut self.commits);
                         Bench::step(&mut self.writer);
                     }

@@ -17,32 +17,32 @@ fn stage_clocks(c: &mut Criterion) {
         b.iter(|| {
             // Values move as those of a load do: the bucket is not always the same line of cache.
             nanos = (nanos * 5 + 77) % 4_000_000;
-            clocks.took_each(Stage::ProduceFlush, Duration::from_nanos(nanos), 1);
+            clocks.record_many(Stage::ProduceFlush, Duration::from_nanos(nanos), 1);
         });
     });
     group.bench_function("whole_produce_alone_in_its_frame", |b| {
         b.iter(|| {
             let received = clock::monotonic();
             let begun = clock::monotonic();
-            clocks.took(Stage::ProduceParse, received, begun);
+            clocks.record(Stage::ProduceParse, received, begun);
             let appended = clock::monotonic();
-            clocks.took(Stage::ProduceAppend, begun, appended);
+            clocks.record(Stage::ProduceAppend, begun, appended);
             let (sealed, written, durable) = (clock::monotonic(), clock::monotonic(), clock::monotonic());
-            clocks.took(Stage::ProduceCommit, appended, sealed);
-            clocks.took(Stage::ProduceJournal, sealed, written);
-            clocks.took(Stage::ProduceFlush, written, durable);
-            clocks.flushed(4096);
-            clocks.released(1);
+            clocks.record(Stage::ProduceCommit, appended, sealed);
+            clocks.record(Stage::ProduceJournal, sealed, written);
+            clocks.record(Stage::ProduceFlush, written, durable);
+            clocks.record_flush(4096);
+            clocks.record_acks(1);
             let sent = clock::monotonic();
-            clocks.took(Stage::ProduceAcknowledge, durable, sent);
-            clocks.took(Stage::ProduceTotal, received, sent);
+            clocks.record(Stage::ProduceAcknowledge, durable, sent);
+            clocks.record(Stage::ProduceTotal, received, sent);
         });
     });
     let mut copy = Histograms::default();
     group.bench_function("copy_for_the_admin_endpoint", |b| {
         b.iter(|| {
             for stage in [Stage::ProduceFlush, Stage::ProduceTotal] {
-                clocks.took_each(stage, Duration::from_micros(200), 1);
+                clocks.record_many(stage, Duration::from_micros(200), 1);
             }
             clocks.with(|histograms| copy.copy_from(histograms));
         });

@@ -12,9 +12,9 @@ use engine::base::{CoreId, Signal};
 use engine::config::{BrokerSettings, Layer, Listener, Origin};
 use engine::io::DiskResult;
 use engine::node::{
-    Booted, Client, Clients, Control, Core, Given, Handled, Handler, LastWrite, Link, Membership, Moving,
-    Outbox, PeerSetup, Piece, Reason, Service, Setup, Sizes, Standing, TightCores, boot, find_cluster,
-    open_core,
+    Booted, Client, ClientSecurity, CloseReason, Core, CoreArgs, CoreSizes, DirectoryStatus, FrameOutcome,
+    LastWrite, Membership, MigratingConnection, Outbox, OutboxSocket, PeerSetup, QuorumControl,
+    ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, boot, find_cluster, open_core,
 };
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
@@ -32,7 +32,7 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(10);
 /// Memory of one core for batches and reads, bytes.
 pub const POOL_BYTES: usize = 8 * 1024 * 1024;
 
-type Outgoing = Outbox<Piece<SimRuntime>>;
+type Outgoing = Outbox<RecordBytes<SimRuntime>>;
 
 /// A broker that runs.
 pub struct SimNode {
@@ -73,7 +73,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
         read_only: false,
         caches_reads: true,
         tick: Duration::from_millis(50),
-        sizes: Sizes {
+        sizes: CoreSizes {
             journal_bytes: 4 << 20,
             journal_bytes_first: 1 << 20,
             journal_files: 4,
@@ -84,10 +84,10 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
             dedupe_bytes_max: 1 << 20,
             adopted_bytes_min: 0,
         },
-        clients: Arc::new(Clients::new(Uuid::from_u128(13))),
-        standing: Arc::new(Standing::default()),
-        writes: LastWrite::default(),
-        tight_cores: TightCores::default(),
+        clients: Arc::new(ClientSecurity::new(Uuid::from_u128(13))),
+        directory_status: Arc::new(DirectoryStatus::default()),
+        last_write: LastWrite::default(),
+        tight_cores: ReadMemoryPressure::default(),
     }
 }
 
@@ -97,7 +97,7 @@ impl SimNode {
     /// # Errors
     /// Why it does not start, in words.
     pub async fn start(world: &World, setup: Setup) -> Result<SimNode, String> {
-        let membership = Membership::alone(&setup);
+        let membership = Membership::standalone(&setup);
         SimNode::begin(world, setup, &membership).await
     }
 
@@ -115,7 +115,7 @@ impl SimNode {
         let network = net.of(machine);
         let found = find_cluster(&runtime, &disk, &network, &setup, &peers).await;
         let membership = found.map_err(|e| e.to_string())?;
-        let life = membership.life(&setup, &peers);
+        let life = membership.registration(&setup, &peers);
         let node = SimNode::begin(world, setup, &membership).await?;
         node.start_peers(net, machine, &peers);
         drop(network);
@@ -134,10 +134,10 @@ impl SimNode {
         let disk = world.disk(POOL_BYTES);
         let Booted { node, image, journals, member, deleted } =
             boot(&setup, membership, &disk, world.now()).await.map_err(|e| e.to_string())?;
-        let (mut control, mut disk) = (Some(Control::new(member)), Some(disk));
+        let (mut control, mut disk) = (Some(QuorumControl::new(member)), Some(disk));
         let (mut opening, mut opened) = (Vec::new(), Vec::new());
         for (id, journal) in (0..).map(CoreId).zip(journals) {
-            let given = Given {
+            let given = CoreArgs {
                 runtime: runtime.clone(),
                 disk: disk.take().unwrap_or_else(|| world.disk(POOL_BYTES)),
                 id,
@@ -158,7 +158,7 @@ impl SimNode {
         let (lines, mut jobs) = (Rc::new(Lines::default()), Vec::new());
         for core in &cores {
             let (own, arrivals) = (Rc::downgrade(core), lines.clone());
-            core.land_with(move |moving| {
+            core.set_migration_handler(move |moving| {
                 let core = own.upgrade().expect("a core outlives its mail");
                 let line =
                     arrivals.open.borrow().get(&moving.socket.0).cloned().expect("it was open on its way");
@@ -174,7 +174,7 @@ impl SimNode {
         for core in &cores {
             let checked = core.clone();
             world.check_always(move |turn| checked.check(turn));
-            jobs.push(core.start_jobs(&setup));
+            jobs.push(core.start_tasks(&setup));
         }
         let first = cores[0].clone();
         world.spawn(async move { first.remove_deleted_topics(&deleted).await });
@@ -195,12 +195,12 @@ impl SimNode {
         self.lines.last.set(number);
         let line = Rc::new(Line { number, lines: Rc::downgrade(&self.lines), ..Line::default() });
         if self.lines.is_draining.get() {
-            line.close(Reason::Stopping);
+            line.close(CloseReason::Stopping);
             return Connection { line, correlation: 0 };
         }
         self.lines.open.borrow_mut().insert(number, line.clone());
         let peer = SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), number as u16));
-        let client = Client { peer, listener: 0, moved: None, known: None };
+        let client = Client { peer, listener: 0, migrated_at: None, identity: None };
         self.world.spawn(serve(self.cores[core].clone(), line.clone(), client));
         Connection { line, correlation: 0 }
     }
@@ -208,7 +208,7 @@ impl SimNode {
     /// Its process has ended: the kernel says so to its clients.
     pub fn hang_up(&self) {
         let open: Vec<Rc<Line>> = self.lines.open.borrow().values().cloned().collect();
-        open.iter().for_each(|line| line.close(Reason::Stopping));
+        open.iter().for_each(|line| line.close(CloseReason::Stopping));
     }
 
     /// Stops: what was read is answered, and every file ends where its log does.
@@ -225,7 +225,7 @@ impl SimNode {
         }
         let jobs = std::mem::take(&mut *self.jobs.borrow_mut());
         for (core, jobs) in self.cores.iter().zip(jobs) {
-            core.end(jobs).await?;
+            core.shut_down(jobs).await?;
         }
         Ok(())
     }
@@ -251,7 +251,7 @@ struct Line {
     asked: Signal,
     answers: RefCell<Vec<u8>>,
     answered: Signal,
-    closed: Cell<Option<Reason>>,
+    closed: Cell<Option<CloseReason>>,
 }
 
 impl Line {
@@ -268,7 +268,7 @@ impl Line {
         }
     }
 
-    fn close(&self, reason: Reason) {
+    fn close(&self, reason: CloseReason) {
         if self.closed.get().is_none() {
             self.closed.set(Some(reason));
         }
@@ -286,7 +286,7 @@ struct Socketed {
     line: Rc<Line>,
 }
 
-impl Link for Socketed {
+impl OutboxSocket for Socketed {
     fn flush(self: Rc<Self>) {
         let Some(out) = self.out.upgrade().filter(|_| self.line.closed.get().is_none()) else { return };
         let mut answers = self.line.answers.borrow_mut();
@@ -301,7 +301,7 @@ impl Link for Socketed {
         self.line.answered.notify();
     }
 
-    fn close(&self, reason: Reason) {
+    fn close(&self, reason: CloseReason) {
         self.line.close(reason);
         // As a socket does: what is answered from now on reaches nobody.
         if let Some(out) = self.out.upgrade().filter(|out| !out.is_closed()) {
@@ -312,23 +312,24 @@ impl Link for Socketed {
 
 /// Serves a connection on one core until it ends, or goes to another.
 async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
-    let handler = Handler::new(core.clone());
+    let handler = RequestHandler::new(core.clone());
     let mut session = handler.open(client.clone());
     let out = Rc::new(Outgoing::new(core.buffers.clone()));
     let link = Rc::new(Socketed { out: Rc::downgrade(&out), line: line.clone() });
     let weak: Weak<Socketed> = Rc::downgrade(&link);
     out.attach(weak);
     while let Some(frame) = line.request().await {
-        out.received(core.monotonic());
+        out.set_arrived(core.monotonic());
         out.until_space().await;
         match handler.handle(&mut session, &frame, &out).await {
-            Ok(Handled::Here) => out.flush(),
-            Ok(Handled::BelongsTo(home)) => {
+            Ok(FrameOutcome::Accepted) => out.flush(),
+            Ok(FrameOutcome::MigrateTo(home)) => {
                 out.flush();
                 out.until_empty().await;
                 let known = handler.known(&session);
-                let client = Client { moved: Some(core.monotonic()), known, ..client };
-                handler.send(home, Moving { socket: Socket(line.number), client, received: frame });
+                let client = Client { migrated_at: Some(core.monotonic()), identity: known, ..client };
+                handler
+                    .send(home, MigratingConnection { socket: Socket(line.number), client, received: frame });
                 return;
             }
             Err(reason) => {
@@ -340,7 +341,7 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
     }
     if line.closed.get().is_none() {
         out.until_empty().await;
-        line.close(Reason::Stopping);
+        line.close(CloseReason::Stopping);
     }
     if !out.is_closed() {
         out.abandon();
@@ -377,7 +378,12 @@ impl Connection {
     ///
     /// # Panics
     /// If it answers something else than was asked.
-    pub async fn receive(&mut self, key: ApiKey, version: i16, correlation: i32) -> Result<Vec<u8>, Reason> {
+    pub async fn receive(
+        &mut self,
+        key: ApiKey,
+        version: i16,
+        correlation: i32,
+    ) -> Result<Vec<u8>, CloseReason> {
         let frame = loop {
             let answered = self.line.answered.wait();
             if let Some(frame) = self.next_frame() {
@@ -407,7 +413,7 @@ impl Connection {
     ///
     /// # Errors
     /// Why the broker closed the connection instead.
-    pub async fn call<'a, M: Message<'a>>(&mut self, version: i16, body: &M) -> Result<Vec<u8>, Reason> {
+    pub async fn call<'a, M: Message<'a>>(&mut self, version: i16, body: &M) -> Result<Vec<u8>, CloseReason> {
         self.send(version, body);
         self.receive(M::KEY, version, self.correlation).await
     }
@@ -420,6 +426,6 @@ impl Connection {
 
     /// The client goes away.
     pub fn close(self) {
-        self.line.close(Reason::Client);
+        self.line.close(CloseReason::Client);
     }
 }

@@ -112,7 +112,7 @@ impl World {
     /// All of them, with a clock that ticks so often, on a machine whose wall clock something keeps right, or nothing does.
     pub fn run_jobs(&self, shard: &Shard<SimDisk>, tick: Duration, clock_synchronised: bool) {
         self.check_shard(shard);
-        let _ = shard.start_jobs(&SimRuntime::new(self.clone(), clock_synchronised), tick, |_| {});
+        let _ = shard.start_tasks(&SimRuntime::new(self.clone(), clock_synchronised), tick, |_| {});
     }
 
     /// Group commits and the writer of segments.

@@ -49,7 +49,7 @@ pub async fn recover_each<D: Disk>(
     let on_core = |p: &HostedPartition| HostedPartition { core: CoreId(p.core.0 % cores), ..p.clone() };
     let hosted: Vec<HostedPartition> = hosted.iter().map(on_core).collect();
     // Nobody wrote down whether a partition that no checkpoint names was moved.
-    let (journals, moved) = engine::shard::settle_places(
+    let (journals, moved) = engine::shard::prepare_recovery(
         &disks[0],
         &hosted,
         cores,
@@ -78,10 +78,10 @@ fn add(sum: &mut RecoveryReport, report: RecoveryReport) {
     sum.extents += report.extents;
     sum.extents_read += report.extents_read;
     sum.extents_torn += report.extents_torn;
-    sum.frames_damaged += report.frames_damaged;
-    sum.journals_kept += report.journals_kept;
-    sum.partitions_damaged.extend(report.partitions_damaged);
+    sum.frames_corrupt += report.frames_corrupt;
+    sum.journals_set_aside += report.journals_set_aside;
+    sum.partitions_quarantined.extend(report.partitions_quarantined);
     sum.torn |= report.torn;
     sum.frames_unflushed += report.frames_unflushed;
-    sum.passed_over += report.passed_over;
+    sum.unreadable_skipped += report.unreadable_skipped;
 }

@@ -102,7 +102,7 @@ fn a_warm_append_commit_and_hot_read_allocate_nothing() {
         let appended = loop {
             match count(&mut seen.append, || shard.append(now, key, &batch)) {
                 Ok(appended) => break appended,
-                Err(AppendError::NoRoom) => writer.step(),
+                Err(AppendError::Backpressure) => writer.step(),
                 Err(error) => panic!("{error}"),
             }
         };

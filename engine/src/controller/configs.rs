@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Context, Decision, Refused, Why};
+use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::NodeId;
 use crate::config::{AlterOp, ConfigError, broker, own_group, topic};
 use crate::metadata::{ConfigResource, MetadataRecord};
@@ -30,24 +30,24 @@ const GROUPS_MAX: usize = 10_000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Alteration {
     /// Applies the operations in order and leaves other settings unchanged (IncrementalAlterConfigs).
-    Some(Vec<(String, AlterOp)>),
+    Incremental(Vec<(String, AlterOp)>),
     /// Replaces all overrides with these values (AlterConfigs).
-    All(Vec<(String, String)>),
+    Replace(Vec<(String, String)>),
 }
 
 impl Alteration {
     fn names(&self) -> Vec<&str> {
         match self {
-            Alteration::Some(ops) => ops.iter().map(|(name, _)| name.as_str()).collect(),
-            Alteration::All(values) => values.iter().map(|(name, _)| name.as_str()).collect(),
+            Alteration::Incremental(ops) => ops.iter().map(|(name, _)| name.as_str()).collect(),
+            Alteration::Replace(values) => values.iter().map(|(name, _)| name.as_str()).collect(),
         }
     }
 
     /// Expresses the change as incremental operations on the current overrides, `old`.
     fn ops(&self, old: &BTreeMap<String, String>) -> Vec<(String, AlterOp)> {
         match self {
-            Alteration::Some(ops) => ops.clone(),
-            Alteration::All(values) => {
+            Alteration::Incremental(ops) => ops.clone(),
+            Alteration::Replace(values) => {
                 let kept = |name: &String| values.iter().any(|(n, _)| n == name);
                 let deleted =
                     old.keys().filter(|name| !kept(name)).map(|name| (name.clone(), AlterOp::Delete));
@@ -68,7 +68,11 @@ pub struct AlterConfigs {
 
 /// Validates configuration changes and returns their records. Each resource succeeds or fails independently.
 #[must_use]
-pub fn alter_configs(cx: Context<'_>, requests: &[AlterConfigs], validate_only: bool) -> Decision<()> {
+pub fn alter_configs(
+    cx: ControllerContext<'_>,
+    requests: &[AlterConfigs],
+    validate_only: bool,
+) -> Decision<()> {
     let mut occurrences: BTreeMap<&AlterTarget, usize> = BTreeMap::new();
     for request in requests {
         *occurrences.entry(&request.target).or_default() += 1;
@@ -78,7 +82,10 @@ pub fn alter_configs(cx: Context<'_>, requests: &[AlterConfigs], validate_only: 
         .iter()
         .map(|request| {
             if occurrences[&request.target] > 1 {
-                return Err(Refused::new(Why::InvalidRequest, "duplicate resource in the request"));
+                return Err(ControllerError::new(
+                    ControllerErrorKind::InvalidRequest,
+                    "duplicate resource in the request",
+                ));
             }
             let changes = alter_one(cx, request)?;
             if !validate_only {
@@ -90,12 +97,15 @@ pub fn alter_configs(cx: Context<'_>, requests: &[AlterConfigs], validate_only: 
     Decision { records, replies }
 }
 
-fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataRecord>, Refused> {
+fn alter_one(
+    cx: ControllerContext<'_>,
+    request: &AlterConfigs,
+) -> Result<Vec<MetadataRecord>, ControllerError> {
     let mut seen = BTreeSet::new();
     let names = request.alteration.names();
     if let Some(name) = names.iter().find(|name| !seen.insert(**name)) {
         let message = format!("duplicate setting {name:.249} for this resource");
-        return Err(Refused::new(Why::InvalidRequest, message));
+        return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
     }
     let resource = match &request.target {
         AlterTarget::Group(group) => return alter_group(cx, group, &request.alteration),
@@ -103,7 +113,7 @@ fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataReco
             Some(topic) => ConfigResource::Topic(topic.id),
             None => {
                 let message = format!("topic {name:.249} does not exist");
-                return Err(Refused::new(Why::UnknownTopicOrPartition, message));
+                return Err(ControllerError::new(ControllerErrorKind::UnknownTopicOrPartition, message));
             }
         },
         AlterTarget::Broker(node) if *node == cx.node() => ConfigResource::Broker(*node),
@@ -113,7 +123,7 @@ fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataReco
                 cx.node().0,
                 node.0
             );
-            return Err(Refused::new(Why::InvalidRequest, message));
+            return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
         }
         AlterTarget::AllBrokers => ConfigResource::AllBrokers,
     };
@@ -123,7 +133,7 @@ fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataReco
         ConfigResource::Topic(_) => topic::alter(old, &ops, cx.settings)?,
         ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
             check_dynamic(&ops)?;
-            cx.settings.alter(old, &ops).map_err(of_broker)?
+            cx.settings.alter(old, &ops).map_err(broker_config_error)?
         }
     };
     let set = |name, value| MetadataRecord::ConfigSet { resource, name, value };
@@ -131,23 +141,26 @@ fn alter_one(cx: Context<'_>, request: &AlterConfigs) -> Result<Vec<MetadataReco
 }
 
 fn alter_group(
-    cx: Context<'_>,
+    cx: ControllerContext<'_>,
     group: &str,
     alteration: &Alteration,
-) -> Result<Vec<MetadataRecord>, Refused> {
+) -> Result<Vec<MetadataRecord>, ControllerError> {
     if group.is_empty() {
-        return Err(Refused::new(Why::InvalidRequest, "Default group resources are not allowed."));
+        return Err(ControllerError::new(
+            ControllerErrorKind::InvalidRequest,
+            "Default group resources are not allowed.",
+        ));
     }
     if group.len() > GROUP_ID_BYTES_MAX {
         let message = format!("cannot configure a group whose ID exceeds {GROUP_ID_BYTES_MAX} bytes");
-        return Err(Refused::new(Why::InvalidRequest, message));
+        return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
     }
     let empty = BTreeMap::new();
     let groups = cx.image.group_configs();
     let old = groups.get(group).unwrap_or(&empty);
     if old.is_empty() && groups.len() >= GROUPS_MAX {
         let message = format!("the limit of {GROUPS_MAX} groups with configuration overrides is reached");
-        return Err(Refused::new(Why::PolicyViolation, message));
+        return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
     }
     let new = own_group::alter(old, &alteration.ops(old), cx.settings)?;
     let group = || group.to_owned();
@@ -156,20 +169,24 @@ fn alter_group(
 }
 
 /// Rejects changes to static broker settings with INVALID_REQUEST, as Kafka does. Deleting such a setting is allowed.
-fn check_dynamic(ops: &[(String, AlterOp)]) -> Result<(), Refused> {
+fn check_dynamic(ops: &[(String, AlterOp)]) -> Result<(), ControllerError> {
     let sets = ops.iter().filter(|(_, op)| *op != AlterOp::Delete).map(|(name, _)| name.as_str());
     let fixed: Vec<&str> = sets.filter(|name| broker::def(name).is_some_and(|def| !def.dynamic)).collect();
     if fixed.is_empty() {
         return Ok(());
     }
     let message = format!("Cannot update these configs dynamically: {}", fixed.join(", "));
-    Err(Refused::new(Why::InvalidRequest, message))
+    Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message))
 }
 
 /// Kafka reports an invalid value as INVALID_REQUEST for a broker, but as INVALID_CONFIG for a topic.
-fn of_broker(error: ConfigError) -> Refused {
-    let kind = if broker::def(&error.name).is_some() { Why::InvalidRequest } else { Why::InvalidConfig };
-    Refused::new(kind, error.to_string())
+fn broker_config_error(error: ConfigError) -> ControllerError {
+    let kind = if broker::def(&error.name).is_some() {
+        ControllerErrorKind::InvalidRequest
+    } else {
+        ControllerErrorKind::InvalidConfig
+    };
+    ControllerError::new(kind, error.to_string())
 }
 
 /// The records that change a resource's overrides from `old` to `new`.

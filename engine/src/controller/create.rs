@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::names::check_topic_name;
-use super::room::Room;
-use super::{Context, Decision, Refused, Why};
+use super::replica_placer::ReplicaPlacer;
+use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::{NodeId, PartitionKey, TopicId};
 use crate::config::topic;
 use crate::metadata::{ConfigResource, MetadataRecord, folded};
@@ -53,7 +53,7 @@ pub struct CreatedTopic {
 /// new random UUID on each call.
 #[must_use]
 pub fn create_topics(
-    cx: Context<'_>,
+    cx: ControllerContext<'_>,
     requests: &[CreateTopic],
     validate_only: bool,
     mut new_id: impl FnMut() -> Uuid,
@@ -62,12 +62,20 @@ pub fn create_topics(
     for request in requests {
         *occurrences.entry(request.name.as_str()).or_default() += 1;
     }
-    let mut batch = Batch { cx, accepted_names: BTreeMap::new(), placer: Room::of(cx), records: Vec::new() };
+    let mut batch = CreateBatch {
+        cx,
+        accepted_names: BTreeMap::new(),
+        placer: ReplicaPlacer::new(cx),
+        records: Vec::new(),
+    };
     let replies = requests
         .iter()
         .map(|request| {
             if occurrences[request.name.as_str()] > 1 {
-                return Err(Refused::new(Why::InvalidRequest, "duplicate topic in the request"));
+                return Err(ControllerError::new(
+                    ControllerErrorKind::InvalidRequest,
+                    "duplicate topic in the request",
+                ));
             }
             let (size, configs) = batch.check(request)?;
             let id = if validate_only { TopicId::ZERO } else { TopicId(new_id()) };
@@ -87,32 +95,35 @@ pub fn create_topics(
 
 /// A topic's partition count and replication factor.
 #[derive(Clone, Copy)]
-struct Shape {
+struct TopicSize {
     partitions: usize,
     /// The number of replicas per partition.
     replicas: usize,
 }
 
-struct Batch<'a> {
-    cx: Context<'a>,
+struct CreateBatch<'a> {
+    cx: ControllerContext<'a>,
     /// The names accepted earlier in this request, keyed by the form in which `.` and `_` are equal.
     accepted_names: BTreeMap<String, String>,
-    placer: Room,
+    placer: ReplicaPlacer,
     records: Vec<MetadataRecord>,
 }
 
-impl Batch<'_> {
-    fn check(&self, request: &CreateTopic) -> Result<(Shape, BTreeMap<String, String>), Refused> {
+impl CreateBatch<'_> {
+    fn check(&self, request: &CreateTopic) -> Result<(TopicSize, BTreeMap<String, String>), ControllerError> {
         let name = &request.name;
         check_topic_name(name)?;
         let existing = self.cx.image.topic_spelled_like(name).map(|topic| &topic.name);
         match existing.or_else(|| self.accepted_names.get(&folded(name))) {
             Some(other) if other == name => {
-                return Err(Refused::new(Why::TopicAlreadyExists, format!("topic {name} already exists")));
+                return Err(ControllerError::new(
+                    ControllerErrorKind::TopicAlreadyExists,
+                    format!("topic {name} already exists"),
+                ));
             }
             Some(other) => {
                 let message = format!("topic {name} collides with {other}: '.' and '_' count as the same");
-                return Err(Refused::new(Why::InvalidTopic, message));
+                return Err(ControllerError::new(ControllerErrorKind::InvalidTopic, message));
             }
             None => {}
         }
@@ -125,7 +136,10 @@ impl Batch<'_> {
         let mut configs = BTreeMap::new();
         for (key, value) in &request.configs {
             let Some(value) = value else {
-                return Err(Refused::new(Why::InvalidConfig, format!("{key} is null; leave it out instead")));
+                return Err(ControllerError::new(
+                    ControllerErrorKind::InvalidConfig,
+                    format!("{key} is null; leave it out instead"),
+                ));
             };
             configs.insert(key.clone(), value.trim().to_owned());
         }
@@ -133,14 +147,14 @@ impl Batch<'_> {
         Ok((size, configs))
     }
 
-    fn check_counts(&self, request: &CreateTopic) -> Result<Shape, Refused> {
+    fn check_counts(&self, request: &CreateTopic) -> Result<TopicSize, ControllerError> {
         let partitions = match request.partitions {
             -1 => self.cx.settings.num_partitions,
             n => n,
         };
         let Some(partitions) = usize::try_from(partitions).ok().filter(|&n| n > 0) else {
             let message = format!("partition count {partitions} must be at least 1 (or -1 for the default)");
-            return Err(Refused::new(Why::InvalidPartitions, message));
+            return Err(ControllerError::new(ControllerErrorKind::InvalidPartitions, message));
         };
         let replicas = match request.replication_factor {
             -1 => self.cx.settings.default_replication_factor,
@@ -148,17 +162,19 @@ impl Batch<'_> {
         };
         if replicas < 1 {
             let message = format!("replication factor {replicas} must be at least 1 (or -1 for the default)");
-            return Err(Refused::new(Why::InvalidReplicationFactor, message));
+            return Err(ControllerError::new(ControllerErrorKind::InvalidReplicationFactor, message));
         }
-        Ok(Shape { partitions, replicas: replicas as usize })
+        Ok(TopicSize { partitions, replicas: replicas as usize })
     }
 
-    fn check_assignments(&self, request: &CreateTopic) -> Result<Shape, Refused> {
+    fn check_assignments(&self, request: &CreateTopic) -> Result<TopicSize, ControllerError> {
         if request.partitions != -1 || request.replication_factor != -1 {
             let message = "with an assignment, partitions and replication factor must both be -1";
-            return Err(Refused::new(Why::InvalidRequest, message));
+            return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
         }
-        let refuse = |message: String| Err(Refused::new(Why::InvalidReplicaAssignment, message));
+        let refuse = |message: String| {
+            Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message))
+        };
         let indexes: BTreeSet<i32> = request.assignments.iter().map(|(index, _)| *index).collect();
         let consecutive = indexes.iter().copied().eq(0..request.assignments.len() as i32);
         if !consecutive {
@@ -168,10 +184,16 @@ impl Batch<'_> {
         for (index, nodes) in &request.assignments {
             self.placer.check_replicas(*index as usize, nodes, replicas)?;
         }
-        Ok(Shape { partitions: request.assignments.len(), replicas })
+        Ok(TopicSize { partitions: request.assignments.len(), replicas })
     }
 
-    fn add(&mut self, request: &CreateTopic, id: TopicId, size: Shape, configs: &BTreeMap<String, String>) {
+    fn add(
+        &mut self,
+        request: &CreateTopic,
+        id: TopicId,
+        size: TopicSize,
+        configs: &BTreeMap<String, String>,
+    ) {
         self.accepted_names.insert(folded(&request.name), request.name.clone());
         self.records.push(MetadataRecord::TopicCreated { id, name: request.name.clone() });
         let placed: BTreeMap<i32, &Vec<NodeId>> = request.assignments.iter().map(|(i, n)| (*i, n)).collect();

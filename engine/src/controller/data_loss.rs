@@ -1,8 +1,8 @@
 //! Partition changes for replicas that turn out, while their broker runs, to lack committed state.
 
 use super::eligible::exclude;
-use super::level::has_elr;
 use super::membership::next_state;
+use super::version::has_elr;
 use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
 

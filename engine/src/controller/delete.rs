@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Context, Decision, Refused, Why};
+use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::TopicId;
 use crate::metadata::{Image, MetadataRecord};
 
@@ -27,7 +27,7 @@ pub struct DeletedTopic {
 /// Splits a request into topics that appear once and topics that appear repeatedly, whether by name or by ID. Each
 /// duplicate is returned once. The caller must reject duplicates, because the client may have meant a different topic.
 #[must_use]
-pub fn part_repeated(image: &Image, requests: Vec<DeleteTopic>) -> (Vec<DeleteTopic>, Vec<DeleteTopic>) {
+pub fn split_duplicates(image: &Image, requests: Vec<DeleteTopic>) -> (Vec<DeleteTopic>, Vec<DeleteTopic>) {
     let resolve = |request: &DeleteTopic| {
         let topic = match request {
             DeleteTopic::Name(name) => image.topic(name),
@@ -52,7 +52,7 @@ pub fn part_repeated(image: &Image, requests: Vec<DeleteTopic>) -> (Vec<DeleteTo
 
 /// Validates topic deletions and returns their records. Each topic succeeds or fails independently.
 #[must_use]
-pub fn delete_topics(cx: Context<'_>, requests: &[DeleteTopic]) -> Decision<DeletedTopic> {
+pub fn delete_topics(cx: ControllerContext<'_>, requests: &[DeleteTopic]) -> Decision<DeletedTopic> {
     let mut records = Vec::new();
     let mut deleted = BTreeSet::new();
     let replies = requests
@@ -60,19 +60,28 @@ pub fn delete_topics(cx: Context<'_>, requests: &[DeleteTopic]) -> Decision<Dele
         .map(|request| {
             if !cx.settings.delete_topics {
                 let message = "deleting topics is disabled (delete.topic.enable=false)";
-                return Err(Refused::new(Why::TopicDeletionDisabled, message));
+                return Err(ControllerError::new(ControllerErrorKind::TopicDeletionDisabled, message));
             }
             let found = match request {
                 DeleteTopic::Name(name) => cx.image.topic(name).ok_or_else(|| {
-                    Refused::new(Why::UnknownTopicOrPartition, format!("topic {name:.249} does not exist"))
+                    ControllerError::new(
+                        ControllerErrorKind::UnknownTopicOrPartition,
+                        format!("topic {name:.249} does not exist"),
+                    )
                 }),
                 DeleteTopic::Id(id) => cx.image.topic_by_id(*id).ok_or_else(|| {
-                    Refused::new(Why::UnknownTopicId, format!("topic ID {id} does not exist"))
+                    ControllerError::new(
+                        ControllerErrorKind::UnknownTopicId,
+                        format!("topic ID {id} does not exist"),
+                    )
                 }),
             };
             let topic = found?;
             if !deleted.insert(topic.id) {
-                return Err(Refused::new(Why::InvalidRequest, "duplicate topic in the request"));
+                return Err(ControllerError::new(
+                    ControllerErrorKind::InvalidRequest,
+                    "duplicate topic in the request",
+                ));
             }
             records.push(MetadataRecord::TopicDeleted { id: topic.id });
             Ok(DeletedTopic { name: topic.name.clone(), id: topic.id })

@@ -7,7 +7,7 @@
 //! Brokers can disagree about `min.insync.replicas`, and it can be lowered. Safety does not depend on it: a leader
 //! holds the high watermark for as long as the metadata lists any ELR or last known ELR.
 
-use super::level::has_elr;
+use super::version::has_elr;
 use crate::base::{NodeId, TopicId};
 use crate::metadata::{Image, MetadataRecord, PartitionState};
 

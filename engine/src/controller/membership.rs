@@ -28,7 +28,7 @@ pub(super) const PARTITIONS_AT_ONCE: usize = 20_000;
 
 /// The registration of one incarnation of a broker, that is, one run of its process.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Life {
+pub struct BrokerRegistration {
     /// The cluster ID to record if the metadata has none yet.
     pub cluster: Uuid,
     /// The broker ID.
@@ -49,22 +49,28 @@ pub struct Life {
 #[must_use]
 pub fn register_records(
     image: &Image,
-    registration: &Life,
+    registration: &BrokerRegistration,
     may_lack: impl Fn(PartitionKey) -> bool,
     is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    let Life { cluster, node, broker, session, address, .. } = registration;
+    let BrokerRegistration { cluster, node, broker, session, address, .. } = registration;
     let is_known = image.broker(*node) == Some(broker) && image.address(*node) == Some(address);
     match image.session(*node) {
         Some(current) if current == session && is_known => return Vec::new(),
         Some(before) if before.incarnation != session.incarnation => {
             let is_disk_replaced = before.directory != session.directory && !planted(Bug::IgnoreReplacedDisk);
-            let ended = end_life(image, *node, before, |key| is_disk_replaced || may_lack(key), is_reachable);
+            let ended = fence_previous_incarnation(
+                image,
+                *node,
+                before,
+                |key| is_disk_replaced || may_lack(key),
+                is_reachable,
+            );
             if !ended.is_empty() {
                 return ended;
             }
             if is_disk_replaced {
-                return forget_disk(image, *node, session);
+                return replaced_disk_records(image, *node, session);
             }
         }
         _ => {}
@@ -82,7 +88,7 @@ pub fn register_records(
     let is_trusted = |old: &PartitionState| old.replicas.len() == 1 || planted(Bug::TrustRestartedReplica);
     let waits = |old: &PartitionState| old.leader.is_none() && old.isr.contains(node) && is_trusted(old);
     let led = partitions(image).filter(|(_, old)| waits(old)).take(PARTITIONS_AT_ONCE);
-    records.extend(led.map(|(key, old)| changed(key, old, old.isr.clone(), Some(*node))));
+    records.extend(led.map(|(key, old)| change_record(key, old, old.isr.clone(), Some(*node))));
     if records.len() < PARTITIONS_AT_ONCE {
         records.push(MetadataRecord::BrokerSession { node: *node, session: *session });
     }
@@ -91,7 +97,7 @@ pub fn register_records(
 
 /// The next batch of records that fence a restarted broker's previous incarnation. Its replicas for which `may_lack`
 /// returns true are also demoted from the ISR or ELR.
-fn end_life(
+fn fence_previous_incarnation(
     image: &Image,
     node: NodeId,
     session: &BrokerSession,
@@ -99,18 +105,22 @@ fn end_life(
     is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
     let moved = partitions(image).filter(|(_, old)| old.is_eligible(node)).filter_map(|(key, old)| {
-        let mut state = step_aside(image, old, node, &is_reachable);
+        let mut state = state_after_restart(image, old, node, &is_reachable);
         if may_lack(key) {
             demote(image, &mut state, node);
         }
         if_changed(key, old, state)
     });
     // A broker that is already fenced can still be in an ISR, if no other member was available to lead.
-    if session.is_fenced { moved.take(PARTITIONS_AT_ONCE).collect() } else { fenced(moved, node, session) }
+    if session.is_fenced {
+        moved.take(PARTITIONS_AT_ONCE).collect()
+    } else {
+        fencing_batch(moved, node, session)
+    }
 }
 
 /// The state in which `node` cannot become the leader until its log has been checked.
-fn step_aside(
+fn state_after_restart(
     image: &Image,
     old: &PartitionState,
     node: NodeId,
@@ -148,14 +158,14 @@ fn if_changed(key: PartitionKey, old: &PartitionState, state: PartitionState) ->
 
 /// The next batch of records that remove a broker with a new data directory from every ISR and ELR. Partitions with no
 /// other replica are skipped, and restart empty on that broker.
-fn forget_disk(image: &Image, node: NodeId, session: &BrokerSession) -> Vec<MetadataRecord> {
+fn replaced_disk_records(image: &Image, node: NodeId, session: &BrokerSession) -> Vec<MetadataRecord> {
     let shared = partitions(image).filter(|(_, old)| old.replicas.len() > 1 && old.replicas.contains(&node));
     let moved = shared.filter_map(|(key, old)| {
         let mut state = next_state(old, old.isr.clone(), old.leader.filter(|&leader| leader != node));
         exclude(&mut state, node);
         if_changed(key, old, state)
     });
-    fenced(moved, node, session)
+    fencing_batch(moved, node, session)
 }
 
 /// The next batch of records needed to fence a broker incarnation. Returns none if it is already fenced or a different
@@ -175,22 +185,22 @@ pub fn fence_records(
         let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
         let leader = if old.leader == Some(node) { next } else { old.leader };
-        (leader != old.leader || isr != old.isr).then(|| changed(key, old, isr, leader))
+        (leader != old.leader || isr != old.isr).then(|| change_record(key, old, isr, leader))
     });
-    fenced(moved, node, session)
+    fencing_batch(moved, node, session)
 }
 
 /// Whether `records` is the last batch from [`fence_records`]. The caller must stop after it. Another call would fence
 /// the broker again if it has reconnected and registered the same incarnation in the meantime.
 #[must_use]
-pub fn ends_life(records: &[MetadataRecord]) -> bool {
+pub fn completes_fencing(records: &[MetadataRecord]) -> bool {
     matches!(records.last(), None | Some(MetadataRecord::BrokerSession { .. }))
 }
 
 /// The records that hand partitions that `leader` cannot write to a reachable ISR member, and remove `leader` from
 /// their ISRs. Partitions without such a member are unchanged.
 #[must_use]
-pub fn give_up_records(
+pub fn unwritable_leader_records(
     image: &Image,
     leader: NodeId,
     unwritable: &[PartitionKey],
@@ -201,13 +211,13 @@ pub fn give_up_records(
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&node| node != leader).collect();
         let may_lead = |node: &NodeId| isr.contains(node) && image.is_live(*node) && is_reachable(*node);
         let next = old.replicas.iter().copied().find(may_lead)?;
-        Some(changed(key, old, isr, Some(next)))
+        Some(change_record(key, old, isr, Some(next)))
     });
     changes.take(PARTITIONS_AT_ONCE).collect()
 }
 
 /// Takes one batch from `moved`. If it is the last batch, appends the record that fences the broker.
-fn fenced(
+fn fencing_batch(
     moved: impl Iterator<Item = MetadataRecord>,
     node: NodeId,
     session: &BrokerSession,
@@ -222,7 +232,7 @@ fn fenced(
 
 /// The next batch of records that move leadership from `node`, whose disk is slow, to ISR members that `may_lead`.
 #[must_use]
-pub fn relieve_records(
+pub fn slow_leader_records(
     image: &Image,
     node: NodeId,
     may_lead: impl Fn(NodeId) -> bool,
@@ -232,7 +242,7 @@ pub fn relieve_records(
     let moved = led.filter_map(|(key, old)| {
         let is_candidate = |other: &NodeId| *other != node && image.is_live(*other) && may_lead(*other);
         let next = old.replicas.iter().copied().filter(|other| old.isr.contains(other)).find(is_candidate)?;
-        Some(changed(key, old, old.isr.clone(), Some(next)))
+        Some(change_record(key, old, old.isr.clone(), Some(next)))
     });
     moved.take(PARTITIONS_AT_ONCE).collect()
 }
@@ -240,13 +250,13 @@ pub fn relieve_records(
 /// The next batch of records that return leadership to preferred leaders for which `is_stable` returns true. Batches
 /// are small, because each leader change briefly stalls producers.
 #[must_use]
-pub fn prefer_records(image: &Image, is_stable: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
+pub fn preferred_leader_records(image: &Image, is_stable: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
     const PARTITIONS_AT_ONCE: usize = 100;
     let preferred = image.unsettled_topics().flat_map(|topic| topic.keyed()).filter_map(|(key, old)| {
         let first = old.replicas.first().copied()?;
         let may_lead =
             old.leader? != first && old.isr.contains(&first) && image.is_live(first) && is_stable(first);
-        may_lead.then(|| changed(key, old, old.isr.clone(), Some(first)))
+        may_lead.then(|| change_record(key, old, old.isr.clone(), Some(first)))
     });
     preferred.take(PARTITIONS_AT_ONCE).collect()
 }
@@ -256,7 +266,7 @@ fn partitions(image: &Image) -> impl Iterator<Item = (PartitionKey, &PartitionSt
 }
 
 /// The record that sets a partition's ISR and leader.
-pub(super) fn changed(
+pub(super) fn change_record(
     key: PartitionKey,
     old: &PartitionState,
     isr: Vec<NodeId>,

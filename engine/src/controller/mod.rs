@@ -23,13 +23,12 @@
 pub mod balance;
 mod configs;
 mod create;
+mod create_partitions;
 mod data_loss;
 mod delete;
 mod elect;
 mod eligible;
-mod grow;
 mod isr;
-mod level;
 mod longest_log;
 mod lost_quorum;
 mod membership;
@@ -39,39 +38,44 @@ mod placement;
 mod quarantine;
 mod reassign;
 mod rebuild;
-mod room;
+mod replica_placer;
 mod start;
 #[cfg(test)]
 mod tests;
 mod unclean;
 mod unregister;
+mod version;
 mod voters;
 
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
+pub use create_partitions::{NewPartitions, add_partitions};
 pub use data_loss::{accept_loss_record, demote_elr_record, resign_record};
-pub use delete::{DeleteTopic, DeletedTopic, delete_topics, part_repeated};
+pub use delete::{DeleteTopic, DeletedTopic, delete_topics, split_duplicates};
 pub use elect::elect_preferred;
 pub use eligible::prune_elr;
-pub use grow::{GrowTopic, grow_topics};
 pub use isr::{IsrChange, isr_records};
-pub use level::{METADATA_VERSION_MAX, metadata_version, raise_level, upgrade_record};
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{
     QuorumRecovery, RecoveryRefused, is_quorum_recovery, plan_quorum_recovery, read_only_image,
 };
 pub use membership::{
-    Life, ends_life, fence_records, give_up_records, prefer_records, register_records, relieve_records,
+    BrokerRegistration, completes_fencing, fence_records, preferred_leader_records, register_records,
+    slow_leader_records, unwritable_leader_records,
 };
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
 pub use quarantine::quarantine_records;
-pub use reassign::{Reassign, finish_moves, raise_replication, reassign};
+pub use reassign::{ReassignPartition, complete_reassignments, raise_replication, reassign};
 pub use rebuild::ReplicaRebuild;
-pub use start::{Start, start_records};
-pub use unclean::{Loss, Reach, Survivors, Unled, elect_unclean, unclean_records, uncleanly, unled_of};
+pub use start::{BrokerStart, start_records};
+pub use unclean::{
+    EpochAndLogEnd, UncleanCandidates, UncleanElectionInput, UncleanElectionResult,
+    automatic_unclean_candidates, elect_unclean, requested_unclean_candidates, unclean_records,
+};
 pub use unregister::unregister;
-pub use voters::{Candidate, next_voters};
+pub use version::{METADATA_VERSION_MAX, metadata_version, required_upgrade, upgrade_record};
+pub use voters::{VoterReadiness, next_voters};
 
 use crate::base::{NodeId, ProducerId};
 use crate::config::{BrokerSettings, ConfigError};
@@ -94,7 +98,7 @@ pub const PRODUCER_ID_BLOCK: i64 = 1000;
 
 /// The metadata and local settings on which a controller decision is based.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
+pub struct ControllerContext<'a> {
     /// The current cluster metadata.
     pub image: &'a Image,
     /// This broker's settings, including dynamic overrides.
@@ -103,7 +107,7 @@ pub struct Context<'a> {
     pub cores: u16,
 }
 
-impl Context<'_> {
+impl ControllerContext<'_> {
     fn node(&self) -> NodeId {
         self.settings.node_id
     }
@@ -147,13 +151,13 @@ pub struct Decision<T> {
     /// The records to commit. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
     /// The responses in request order, to be sent once the records are durable.
-    pub replies: Vec<Result<T, Refused>>,
+    pub replies: Vec<Result<T, ControllerError>>,
 }
 
 /// The reason the controller rejected a request item. Each variant corresponds to a Kafka error code.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "the variants are named after Kafka's error codes")]
-pub enum Why {
+pub enum ControllerErrorKind {
     UnknownTopicOrPartition,
     UnknownTopicId,
     InvalidTopic,
@@ -175,22 +179,22 @@ pub enum Why {
 /// The error for a request item that the controller rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
-pub struct Refused {
+pub struct ControllerError {
     /// Determines the Kafka error code.
-    pub why: Why,
+    pub kind: ControllerErrorKind,
     /// The error message returned to the client.
     pub message: String,
 }
 
-impl Refused {
-    fn new(why: Why, message: impl Into<String>) -> Refused {
-        Refused { why, message: message.into() }
+impl ControllerError {
+    fn new(why: ControllerErrorKind, message: impl Into<String>) -> ControllerError {
+        ControllerError { kind: why, message: message.into() }
     }
 }
 
-impl From<ConfigError> for Refused {
-    fn from(error: ConfigError) -> Refused {
-        Refused::new(Why::InvalidConfig, error.to_string())
+impl From<ConfigError> for ControllerError {
+    fn from(error: ConfigError) -> ControllerError {
+        ControllerError::new(ControllerErrorKind::InvalidConfig, error.to_string())
     }
 }
 

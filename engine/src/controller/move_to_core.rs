@@ -1,7 +1,7 @@
 //! Moving a partition to another core of the same broker.
 
-use super::placement::Placement;
-use super::{Context, PARTITIONS_PER_CORE_MAX, Refused, Why};
+use super::placement::CorePlacement;
+use super::{ControllerContext, ControllerError, ControllerErrorKind, PARTITIONS_PER_CORE_MAX};
 use crate::base::{CoreId, PartitionKey};
 use crate::metadata::{MetadataRecord, PartitionState};
 
@@ -10,26 +10,29 @@ use crate::metadata::{MetadataRecord, PartitionState};
 /// # Errors
 /// The partition or core does not exist, the core is full, or the partition has replicas on other brokers.
 pub fn move_to_core(
-    cx: Context<'_>,
+    cx: ControllerContext<'_>,
     key: PartitionKey,
     core: CoreId,
-) -> Result<Option<MetadataRecord>, Refused> {
+) -> Result<Option<MetadataRecord>, ControllerError> {
     let Some(old) = cx.image.partition(key) else {
-        return Err(Refused::new(Why::UnknownTopicOrPartition, format!("partition {key} does not exist")));
+        return Err(ControllerError::new(
+            ControllerErrorKind::UnknownTopicOrPartition,
+            format!("partition {key} does not exist"),
+        ));
     };
     if old.replicas != [cx.node()] {
         let message = format!("cannot move partition {key} between cores: it has replicas on other brokers");
-        return Err(Refused::new(Why::InvalidReplicaAssignment, message));
+        return Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
     }
     if old.core == core {
         return Ok(None);
     }
-    if !Placement::of(cx.image, cx.cores).has_room(core) {
+    if !CorePlacement::new(cx.image, cx.cores).has_capacity(core) {
         let message = format!(
             "core {} does not exist or is at its limit of {PARTITIONS_PER_CORE_MAX} partitions",
             core.0
         );
-        return Err(Refused::new(Why::PolicyViolation, message));
+        return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
     }
     let partition_epoch = old.partition_epoch.saturating_add(1);
     let state = PartitionState { core, partition_epoch, ..old.clone() };

@@ -1,6 +1,6 @@
 //! Topic name validation.
 
-use super::{Refused, Why};
+use super::{ControllerError, ControllerErrorKind};
 
 /// The longest topic name, in bytes.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -12,14 +12,16 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 ///
 /// # Errors
 /// [`ControllerErrorKind::InvalidTopic`], or [`ControllerErrorKind::InvalidRequest`] for the reserved name.
-pub fn check_topic_name(name: &str) -> Result<(), Refused> {
-    let refuse = |reason: &str| Err(Refused::new(Why::InvalidTopic, format!("topic name {reason}")));
+pub fn check_topic_name(name: &str) -> Result<(), ControllerError> {
+    let refuse = |reason: &str| {
+        Err(ControllerError::new(ControllerErrorKind::InvalidTopic, format!("topic name {reason}")))
+    };
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     match name {
         "" => refuse("is empty"),
         "." | ".." => refuse("must not be '.' or '..'"),
-        METADATA_TOPIC => Err(Refused::new(
-            Why::InvalidRequest,
+        METADATA_TOPIC => Err(ControllerError::new(
+            ControllerErrorKind::InvalidRequest,
             format!("{METADATA_TOPIC} is reserved for the metadata log"),
         )),
         _ if name.len() > TOPIC_NAME_BYTES_MAX => {

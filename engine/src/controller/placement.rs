@@ -5,13 +5,13 @@ use crate::base::CoreId;
 use crate::metadata::Image;
 
 /// The number of partitions on each core.
-pub(super) struct Placement {
+pub(super) struct CorePlacement {
     counts: Vec<usize>,
 }
 
-impl Placement {
+impl CorePlacement {
     /// Counts the partitions in `image`, ignoring those on cores that no longer exist.
-    pub(super) fn of(image: &Image, cores: u16) -> Placement {
+    pub(super) fn new(image: &Image, cores: u16) -> CorePlacement {
         assert!(cores > 0, "a broker must have at least one core");
         let mut counts = vec![0; cores.into()];
         for partition in image.topics().flat_map(|t| &t.partitions) {
@@ -19,7 +19,7 @@ impl Placement {
                 *count += 1;
             }
         }
-        Placement { counts }
+        CorePlacement { counts }
     }
 
     /// Adds a partition to the core that has the fewest, and returns that core.
@@ -30,7 +30,7 @@ impl Placement {
     }
 
     /// Removes one partition from the count of `core`.
-    pub(super) fn take(&mut self, core: CoreId) {
+    pub(super) fn remove(&mut self, core: CoreId) {
         self.counts[usize::from(core.0)] -= 1;
     }
 
@@ -40,7 +40,7 @@ impl Placement {
     }
 
     /// Whether `core` exists and is below its partition limit.
-    pub(super) fn has_room(&self, core: CoreId) -> bool {
+    pub(super) fn has_capacity(&self, core: CoreId) -> bool {
         self.counts.get(usize::from(core.0)).is_some_and(|count| *count < PARTITIONS_PER_CORE_MAX)
     }
 
@@ -50,7 +50,7 @@ impl Placement {
     }
 
     /// Whether one core has no partitions while another has several, as happens after cores are added.
-    pub(super) fn is_lopsided(&self) -> bool {
+    pub(super) fn is_unbalanced(&self) -> bool {
         self.counts.contains(&0) && self.counts.iter().any(|&n| n > 1)
     }
 }

@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{
-    Context, Decision, PARTITIONS_PER_CORE_MAX, PARTITIONS_PER_REQUEST_MAX, Refused, Why, is_cordoned,
+    ControllerContext, ControllerError, ControllerErrorKind, Decision, PARTITIONS_PER_CORE_MAX,
+    PARTITIONS_PER_REQUEST_MAX, is_cordoned,
 };
 use crate::base::{Bug, CoreId, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::config::topic;
@@ -24,7 +25,7 @@ use crate::metadata::{Image, MetadataRecord, PartitionState, Reassignment, Topic
 
 /// One partition of an AlterPartitionReassignments request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reassign {
+pub struct ReassignPartition {
     /// The topic name. It is shared because a request may repeat a long name for many partitions.
     pub topic: Arc<str>,
     /// The partition index.
@@ -36,7 +37,7 @@ pub struct Reassign {
 /// Starts or cancels reassignments. Each partition succeeds or fails independently. `may_resize` allows the replication
 /// factor to change.
 #[must_use]
-pub fn reassign(cx: Context<'_>, requests: &[Reassign], may_resize: bool) -> Decision<()> {
+pub fn reassign(cx: ControllerContext<'_>, requests: &[ReassignPartition], may_resize: bool) -> Decision<()> {
     let mut occurrences: BTreeMap<PartitionKey, usize> = BTreeMap::new();
     for (_, key, _) in requests.iter().filter_map(|request| find(cx.image, request).ok()) {
         *occurrences.entry(key).or_default() += 1;
@@ -46,23 +47,26 @@ pub fn reassign(cx: Context<'_>, requests: &[Reassign], may_resize: bool) -> Dec
     let replies = requests.iter().map(|request| {
         let (topic, key, old) = find(cx.image, request)?;
         if occurrences[&key] > 1 {
-            return Err(Refused::new(Why::InvalidRequest, "duplicate partition in the request"));
+            return Err(ControllerError::new(
+                ControllerErrorKind::InvalidRequest,
+                "duplicate partition in the request",
+            ));
         }
         let new = match &request.replicas {
-            None => take_back(cx.image, old)?,
+            None => cancel_reassignment(cx.image, old)?,
             Some(wanted) => {
                 check(cx.image, old, wanted, may_resize)?;
-                let replica_counts = replica_counts.get_or_insert_with(|| Held::of(cx.image));
-                begin(cx.image, old, wanted, replica_counts)?
+                let replica_counts = replica_counts.get_or_insert_with(|| ReplicaCounts::new(cx.image));
+                start_reassignment(cx.image, old, wanted, replica_counts)?
             }
         };
         let Some(new) = new else { return Ok(()) };
         if records.len() >= PARTITIONS_PER_REQUEST_MAX {
             let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
-            return Err(Refused::new(Why::PolicyViolation, message));
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
         }
         // A reassignment that needs no data to be copied completes immediately.
-        let new = ended(cx.image, &new, min_isr(cx, topic)).unwrap_or(new);
+        let new = try_complete(cx.image, &new, min_isr(cx, topic)).unwrap_or(new);
         let state = PartitionState { partition_epoch: old.partition_epoch + 1, ..new };
         records.push(MetadataRecord::PartitionChanged { key, state });
         Ok(())
@@ -73,7 +77,7 @@ pub fn reassign(cx: Context<'_>, requests: &[Reassign], may_resize: bool) -> Dec
 
 /// The records that complete the reassignments whose target replicas have caught up.
 #[must_use]
-pub fn finish_moves(cx: Context<'_>) -> Vec<MetadataRecord> {
+pub fn complete_reassignments(cx: ControllerContext<'_>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in cx.image.unsettled_topics() {
         let mut moving = topic.keyed().filter(|(_, old)| old.reassignment.is_some()).peekable();
@@ -82,7 +86,7 @@ pub fn finish_moves(cx: Context<'_>) -> Vec<MetadataRecord> {
         }
         let min_isr = min_isr(cx, topic);
         records.extend(moving.filter_map(|(key, old)| {
-            let state = ended(cx.image, old, min_isr)?;
+            let state = try_complete(cx.image, old, min_isr)?;
             let state = PartitionState { partition_epoch: old.partition_epoch + 1, ..state };
             Some(MetadataRecord::PartitionChanged { key, state })
         }));
@@ -97,7 +101,7 @@ pub fn finish_moves(cx: Context<'_>) -> Vec<MetadataRecord> {
 /// Starts a reassignment that raises one partition of an internal topic to `wanted` replicas, capped at the number of
 /// available brokers. Returns `None` if no partition needs it, or while another one of the topic is being reassigned.
 #[must_use]
-pub fn raise_replication(cx: Context<'_>, topic: &str, wanted: i16) -> Option<MetadataRecord> {
+pub fn raise_replication(cx: ControllerContext<'_>, topic: &str, wanted: i16) -> Option<MetadataRecord> {
     let topic = cx.image.topic(topic)?;
     let is_usable = |node: &NodeId| cx.image.is_live(*node) && !is_cordoned(cx.image, *node);
     let live: Vec<NodeId> = cx.image.brokers().map(|(node, _)| node).filter(is_usable).collect();
@@ -124,30 +128,36 @@ pub fn raise_replication(cx: Context<'_>, topic: &str, wanted: i16) -> Option<Me
     }
     // Spread the preferred leaders, so that the coordinators do not all stay on the cluster's first broker.
     replicas.sort_by_cached_key(|node| count(&|state| state.replicas.first() == Some(node)));
-    let mut replica_counts = Held::of(cx.image);
-    let state = begin(cx.image, old, &replicas, &mut replica_counts).ok()??;
+    let mut replica_counts = ReplicaCounts::new(cx.image);
+    let state = start_reassignment(cx.image, old, &replicas, &mut replica_counts).ok()??;
     let state = PartitionState { partition_epoch: old.partition_epoch + 1, ..state };
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
-fn min_isr(cx: Context<'_>, topic: &Topic) -> usize {
+fn min_isr(cx: ControllerContext<'_>, topic: &Topic) -> usize {
     topic::stored(&topic.configs, cx.settings).0.min_insync_replicas.into()
 }
 
 fn find<'a>(
     image: &'a Image,
-    request: &Reassign,
-) -> Result<(&'a Topic, PartitionKey, &'a PartitionState), Refused> {
-    let Reassign { topic: name, index, .. } = request;
-    let unknown = |message| Refused::new(Why::UnknownTopicOrPartition, message);
+    request: &ReassignPartition,
+) -> Result<(&'a Topic, PartitionKey, &'a PartitionState), ControllerError> {
+    let ReassignPartition { topic: name, index, .. } = request;
+    let unknown = |message| ControllerError::new(ControllerErrorKind::UnknownTopicOrPartition, message);
     let topic = image.topic(name).ok_or_else(|| unknown(format!("topic {name:.249} does not exist")))?;
     let state = usize::try_from(*index).ok().and_then(|index| topic.partitions.get(index));
     let state = state.ok_or_else(|| unknown(format!("partition {name:.249}-{index} does not exist")))?;
     Ok((topic, PartitionKey { topic: topic.id, index: *index }, state))
 }
 
-fn check(image: &Image, old: &PartitionState, wanted: &[NodeId], may_resize: bool) -> Result<(), Refused> {
-    let refuse = |message: String| Err(Refused::new(Why::InvalidReplicaAssignment, message));
+fn check(
+    image: &Image,
+    old: &PartitionState,
+    wanted: &[NodeId],
+    may_resize: bool,
+) -> Result<(), ControllerError> {
+    let refuse =
+        |message: String| Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
     if wanted.is_empty() {
         return refuse("the list of replicas is empty".to_owned());
     }
@@ -166,16 +176,16 @@ fn check(image: &Image, old: &PartitionState, wanted: &[NodeId], may_resize: boo
             "the request does not allow changing the replication factor from {factor} to {}",
             wanted.len()
         );
-        return Err(Refused::new(Why::InvalidReplicationFactor, message));
+        return Err(ControllerError::new(ControllerErrorKind::InvalidReplicationFactor, message));
     }
     Ok(())
 }
 
 /// The number of replicas on each core of each broker.
-struct Held(BTreeMap<(NodeId, CoreId), usize>);
+struct ReplicaCounts(BTreeMap<(NodeId, CoreId), usize>);
 
-impl Held {
-    fn of(image: &Image) -> Held {
+impl ReplicaCounts {
+    fn new(image: &Image) -> ReplicaCounts {
         let mut replica_counts = BTreeMap::new();
         for (node, share) in image.shares() {
             let cores = image.session(node).map_or(1, |session| session.cores);
@@ -183,17 +193,17 @@ impl Held {
                 *replica_counts.entry((node, CoreId(core.0 % cores))).or_default() += count;
             }
         }
-        Held(replica_counts)
+        ReplicaCounts(replica_counts)
     }
 }
 
 /// The partition state at the start of a reassignment to `wanted`, or `None` if nothing changes.
-fn begin(
+fn start_reassignment(
     image: &Image,
     old: &PartitionState,
     wanted: &[NodeId],
-    replica_counts: &mut Held,
-) -> Result<Option<PartitionState>, Refused> {
+    replica_counts: &mut ReplicaCounts,
+) -> Result<Option<PartitionState>, ControllerError> {
     let from = old.reassignment.as_ref().map_or(&old.replicas, |r| &r.from);
     if old.reassignment.is_none() && wanted == from {
         return Ok(None);
@@ -205,36 +215,42 @@ fn begin(
         let count = replica_counts.0.entry((*node, core)).or_default();
         if *count >= PARTITIONS_PER_CORE_MAX {
             let message = format!("core {} of broker {} is full: it has {count} partitions", core.0, node.0);
-            return Err(Refused::new(Why::PolicyViolation, message));
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
         }
         *count += 1;
     }
     let is_move = wanted.len() != from.len() || !wanted.iter().all(|node| from.contains(node));
     let reassignment = is_move.then(|| Reassignment { from: from.clone(), to: wanted.to_vec() });
-    settled(image, old, replicas, reassignment).map(Some)
+    with_replicas(image, old, replicas, reassignment).map(Some)
 }
 
-fn take_back(image: &Image, old: &PartitionState) -> Result<Option<PartitionState>, Refused> {
+fn cancel_reassignment(
+    image: &Image,
+    old: &PartitionState,
+) -> Result<Option<PartitionState>, ControllerError> {
     let Some(Reassignment { from, .. }) = &old.reassignment else {
-        return Err(Refused::new(Why::NoReassignmentInProgress, "no reassignment is in progress"));
+        return Err(ControllerError::new(
+            ControllerErrorKind::NoReassignmentInProgress,
+            "no reassignment is in progress",
+        ));
     };
-    settled(image, old, from.clone(), None).map(Some)
+    with_replicas(image, old, from.clone(), None).map(Some)
 }
 
 /// The partition state with a new replica list. Removed replicas leave the ISR, and a removed leader is replaced.
-fn settled(
+fn with_replicas(
     image: &Image,
     old: &PartitionState,
     replicas: Vec<NodeId>,
     reassignment: Option<Reassignment>,
-) -> Result<PartitionState, Refused> {
+) -> Result<PartitionState, ControllerError> {
     let is_trusted = |node: &NodeId| planted(Bug::AddInSync) && !old.replicas.contains(node);
     let isr: Vec<NodeId> =
         replicas.iter().copied().filter(|node| old.isr.contains(node) || is_trusted(node)).collect();
     let isr = if planted(Bug::KeepRemovedInSync) { old.isr.clone() } else { isr };
     if isr.is_empty() {
         let message = "the change would leave no replica in the ISR; wait for a remaining one to catch up";
-        return Err(Refused::new(Why::InvalidReplicaAssignment, message));
+        return Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
     }
     // A leaderless partition needs an election that compares logs.
     let may_lead = |node: &NodeId| old.leader.is_some() && image.is_live(*node);
@@ -247,11 +263,11 @@ fn settled(
 }
 
 /// The partition state after its reassignment completes, or `None` if the old replicas cannot be removed yet.
-fn ended(image: &Image, old: &PartitionState, min_isr: usize) -> Option<PartitionState> {
+fn try_complete(image: &Image, old: &PartitionState, min_isr: usize) -> Option<PartitionState> {
     let Reassignment { from, to } = old.reassignment.as_ref()?;
     if planted(Bug::EndMoveTooSoon) {
         let old = PartitionState { isr: to.clone(), ..old.clone() };
-        return settled(image, &old, to.clone(), None).ok();
+        return with_replicas(image, &old, to.clone(), None).ok();
     }
     let is_in_sync = |node: &NodeId| old.isr.contains(node);
     let waits_for = |node: &&NodeId| !from.contains(node) || image.is_live(**node);
@@ -260,5 +276,5 @@ fn ended(image: &Image, old: &PartitionState, min_isr: usize) -> Option<Partitio
         return None;
     }
     // Keep the old replicas if no target replica is available to lead.
-    settled(image, old, to.clone(), None).ok().filter(|state| state.leader.is_some())
+    with_replicas(image, old, to.clone(), None).ok().filter(|state| state.leader.is_some())
 }

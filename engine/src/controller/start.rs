@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::Context;
-use super::placement::Placement;
+use super::ControllerContext;
+use super::placement::CorePlacement;
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::config::topic;
 use crate::metadata::{Broker, MetadataRecord, Partition, PartitionState, Topic};
 
 /// Describes a starting broker, before it serves clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Start {
+pub struct BrokerStart {
     /// The cluster ID to record if the metadata has none yet.
     pub cluster: Uuid,
     /// The broker's rack and client endpoints.
@@ -29,7 +29,7 @@ pub struct Start {
 /// Any prefix of the records is valid on its own, so a long list can be appended in batches. Each record takes about
 /// 60 bytes, and an append is limited to `FRAME_BYTES_MAX`.
 #[must_use]
-pub fn start_records(cx: Context<'_>, start: &Start) -> Vec<MetadataRecord> {
+pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<MetadataRecord> {
     let node = cx.node();
     let mut records = Vec::new();
     if cx.image.cluster().is_none() {
@@ -38,17 +38,17 @@ pub fn start_records(cx: Context<'_>, start: &Start) -> Vec<MetadataRecord> {
     if cx.image.broker(node) != Some(&start.broker) {
         records.push(MetadataRecord::BrokerRegistered { node, broker: start.broker.clone() });
     }
-    let mut placement = Placement::of(cx.image, cx.cores);
+    let mut placement = CorePlacement::new(cx.image, cx.cores);
     // Move the partitions of removed cores first, because they may be enough to fill any empty cores.
     let mut moved: BTreeMap<PartitionKey, CoreId> = BTreeMap::new();
     for (key, _) in partitions(cx).filter(|(_, p)| p.core.0 >= cx.cores) {
         moved.insert(key, placement.place());
     }
-    if placement.is_lopsided() {
+    if placement.is_unbalanced() {
         let fair = placement.total().div_ceil(cx.cores.into());
         for (key, old) in partitions(cx).filter(|(_, p)| p.core.0 < cx.cores) {
             if placement.count(old.core) > fair {
-                placement.take(old.core);
+                placement.remove(old.core);
                 moved.insert(key, placement.place());
             }
         }
@@ -70,11 +70,11 @@ pub fn start_records(cx: Context<'_>, start: &Start) -> Vec<MetadataRecord> {
     records
 }
 
-fn partitions(cx: Context<'_>) -> impl Iterator<Item = (PartitionKey, &Partition)> {
+fn partitions(cx: ControllerContext<'_>) -> impl Iterator<Item = (PartitionKey, &Partition)> {
     cx.image.topics().flat_map(|t| t.keyed())
 }
 
 /// A topic whose settings no longer parse counts as relaxed, because an unnecessary epoch bump is harmless.
-fn is_relaxed(cx: Context<'_>, topic: &Topic) -> bool {
+fn is_relaxed(cx: ControllerContext<'_>, topic: &Topic) -> bool {
     topic::parse(&topic.configs, cx.settings).map_or(true, |settings| settings.is_relaxed())
 }

@@ -11,28 +11,28 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::elect::find;
+use super::elect::find_partition;
 use super::longest_log::{has_candidates, is_leaderless};
-use super::membership::{changed, next_state};
-use super::{Context, Decision, PARTITIONS_PER_REQUEST_MAX, Refused, Why};
+use super::membership::{change_record, next_state};
+use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision, PARTITIONS_PER_REQUEST_MAX};
 use crate::base::{Bug, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId, planted};
 use crate::metadata::{Image, MetadataRecord, PartitionState};
 
 /// The leader epoch of a log's last record, and its log end offset. A greater value means a more up-to-date log.
-pub type Reach = (LeaderEpoch, Offset);
+pub type EpochAndLogEnd = (LeaderEpoch, Offset);
 
 /// The state of the surviving replicas that an unclean election needs in addition to the metadata.
 #[derive(Clone, Copy)]
-pub struct Survivors<'a> {
+pub struct UncleanElectionInput<'a> {
     /// Whether a broker is reachable and able to write.
-    pub is_there: &'a dyn Fn(NodeId) -> bool,
+    pub is_available: &'a dyn Fn(NodeId) -> bool,
     /// A replica's last epoch and log end offset, or `None` if it did not report them.
-    pub reach: &'a dyn Fn(PartitionKey, NodeId) -> Option<Reach>,
+    pub log_end: &'a dyn Fn(PartitionKey, NodeId) -> Option<EpochAndLogEnd>,
 }
 
 /// The result of an unclean election, used to report the possible data loss.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Loss {
+pub struct UncleanElectionResult {
     /// The partition.
     pub key: PartitionKey,
     /// The new leader.
@@ -40,13 +40,13 @@ pub struct Loss {
     /// The new leader epoch.
     pub epoch: LeaderEpoch,
     /// The new leader's log end, if it reported one. Records beyond it are lost.
-    pub reach: Option<Reach>,
+    pub log_end: Option<EpochAndLogEnd>,
     /// The ISR before the election.
-    pub in_sync: Vec<NodeId>,
+    pub previous_isr: Vec<NodeId>,
 }
 
 /// A leaderless partition and the replicas that an unclean election could choose from.
-pub type Unled = (PartitionKey, Vec<NodeId>);
+pub type UncleanCandidates = (PartitionKey, Vec<NodeId>);
 
 /// The partitions that are due for an automatic unclean election, among the topics that `allow` one. The caller
 /// collects the candidates' log ends and then calls [`unclean_records`].
@@ -54,31 +54,31 @@ pub type Unled = (PartitionKey, Vec<NodeId>);
 /// Every ISR member must count as lost. So must every other unavailable replica, because it might otherwise return with
 /// more records than the available ones.
 #[must_use]
-pub fn uncleanly(
+pub fn automatic_unclean_candidates(
     image: &Image,
     allow: impl Fn(TopicId) -> bool,
     is_lost: impl Fn(NodeId) -> bool,
     is_available: impl Fn(NodeId) -> bool,
-) -> Vec<Unled> {
+) -> Vec<UncleanCandidates> {
     let allowed = image.unled_topics().filter(|topic| allow(topic.id) || planted(Bug::ElectUnasked));
     let partitions = allowed.flat_map(|topic| topic.keyed());
     let may_return = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_available(node));
     let lost = partitions
         .filter(|(_, old)| old.isr.iter().all(|&node| is_lost(node)) && !old.replicas.iter().any(may_return))
         .filter(|(_, old)| !has_candidates(old, |node| !is_lost(node)));
-    lost.filter_map(|(key, old)| unled(image, key, old, &is_available))
+    lost.filter_map(|(key, old)| unclean_candidates(image, key, old, &is_available))
         .take(PARTITIONS_PER_REQUEST_MAX)
         .collect()
 }
 
 /// The leaderless partitions among those that an administrator names, each with its reachable replicas.
 #[must_use]
-pub fn unled_of(
+pub fn requested_unclean_candidates(
     image: &Image,
     requests: &[(Arc<str>, i32)],
     is_available: impl Fn(NodeId) -> bool,
-) -> Vec<Unled> {
-    let found = requests.iter().filter_map(|(name, index)| find(image, name, *index).ok());
+) -> Vec<UncleanCandidates> {
+    let found = requests.iter().filter_map(|(name, index)| find_partition(image, name, *index).ok());
     let reachable =
         |old: &PartitionState| old.replicas.iter().copied().filter(|&node| is_available(node)).collect();
     found.filter(|(_, old)| is_leaderless(image, old)).map(|(key, old)| (key, reachable(old))).collect()
@@ -86,12 +86,12 @@ pub fn unled_of(
 
 /// The out-of-sync replicas that could lead. Returns `None` if there are none, or if the leader or a member of the ISR
 /// or ELR is live.
-fn unled(
+fn unclean_candidates(
     image: &Image,
     key: PartitionKey,
     old: &PartitionState,
     is_available: impl Fn(NodeId) -> bool,
-) -> Option<Unled> {
+) -> Option<UncleanCandidates> {
     if old.leader.into_iter().chain(old.eligible()).any(|node| image.is_live(node)) {
         return None;
     }
@@ -106,37 +106,40 @@ fn unled(
 pub fn unclean_records(
     image: &Image,
     keys: &[PartitionKey],
-    survivors: Survivors<'_>,
-) -> (Vec<MetadataRecord>, Vec<Loss>) {
+    survivors: UncleanElectionInput<'_>,
+) -> (Vec<MetadataRecord>, Vec<UncleanElectionResult>) {
     keys.iter().filter_map(|&key| elect(image, key, image.partition(key)?, survivors)).unzip()
 }
 
 /// Holds the unclean elections that an administrator requested. Each partition succeeds or fails independently.
 #[must_use]
 pub fn elect_unclean(
-    cx: Context<'_>,
+    cx: ControllerContext<'_>,
     requests: &[(Arc<str>, i32)],
-    survivors: Survivors<'_>,
-) -> (Decision<()>, Vec<Loss>) {
+    survivors: UncleanElectionInput<'_>,
+) -> (Decision<()>, Vec<UncleanElectionResult>) {
     let (mut records, mut losses, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     let replies = requests.iter().map(|(name, index)| {
-        let (key, old) = find(cx.image, name, *index)?;
+        let (key, old) = find_partition(cx.image, name, *index)?;
         let has_leader = old.leader.is_some_and(|leader| cx.image.is_live(leader));
         if has_leader || !seen.insert(key) {
-            return Err(Refused::new(Why::ElectionNotNeeded, "the partition already has a leader"));
+            return Err(ControllerError::new(
+                ControllerErrorKind::ElectionNotNeeded,
+                "the partition already has a leader",
+            ));
         }
         if records.len() >= PARTITIONS_PER_REQUEST_MAX {
             let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
-            return Err(Refused::new(Why::PolicyViolation, message));
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
         }
         let eligible = old.eligible().filter(|&node| cx.image.is_live(node));
-        if let Some(leader) = eligible.min_by_key(|&node| Reverse((survivors.reach)(key, node))) {
-            records.push(changed(key, old, vec![leader], Some(leader)));
+        if let Some(leader) = eligible.min_by_key(|&node| Reverse((survivors.log_end)(key, node))) {
+            records.push(change_record(key, old, vec![leader], Some(leader)));
             return Ok(());
         }
         let Some((record, loss)) = elect(cx.image, key, old, survivors) else {
-            return Err(Refused::new(
-                Why::EligibleLeadersNotAvailable,
+            return Err(ControllerError::new(
+                ControllerErrorKind::EligibleLeadersNotAvailable,
                 "no replica is available to lead the partition",
             ));
         };
@@ -153,16 +156,16 @@ fn elect(
     image: &Image,
     key: PartitionKey,
     old: &PartitionState,
-    survivors: Survivors<'_>,
-) -> Option<(MetadataRecord, Loss)> {
-    let (_, candidates) = unled(image, key, old, survivors.is_there)?;
-    let log_ends = candidates.into_iter().map(|node| ((survivors.reach)(key, node), node));
+    survivors: UncleanElectionInput<'_>,
+) -> Option<(MetadataRecord, UncleanElectionResult)> {
+    let (_, candidates) = unclean_candidates(image, key, old, survivors.is_available)?;
+    let log_ends = candidates.into_iter().map(|node| ((survivors.log_end)(key, node), node));
     let (reach, leader) = log_ends.reduce(|best, next| if next.0 > best.0 { next } else { best })?;
     let mut state = next_state(old, vec![leader], Some(leader));
     let epoch = state.leader_epoch;
     if !planted(Bug::ForgetUnclean) {
         state.mark_unclean();
     }
-    let loss = Loss { key, leader, epoch, reach, in_sync: old.isr.clone() };
+    let loss = UncleanElectionResult { key, leader, epoch, log_end: reach, previous_isr: old.isr.clone() };
     Some((MetadataRecord::PartitionChanged { key, state }, loss))
 }

@@ -1,6 +1,6 @@
 //! Permanently removes a broker. Only its dynamic configuration remains, in case the broker ID is reused.
 
-use super::{CORDONED, Refused, Why};
+use super::{CORDONED, ControllerError, ControllerErrorKind};
 use crate::base::NodeId;
 use crate::metadata::{ConfigResource, Image, MetadataRecord};
 
@@ -9,11 +9,15 @@ use crate::metadata::{ConfigResource, Image, MetadataRecord};
 ///
 /// # Errors
 /// The broker is unknown, still holds replicas, is running, or is the only voter.
-pub fn unregister(image: &Image, node: NodeId, voters: &[NodeId]) -> Result<Vec<MetadataRecord>, Refused> {
-    let refuse = |kind, message: String| Err(Refused::new(kind, message));
+pub fn unregister(
+    image: &Image,
+    node: NodeId,
+    voters: &[NodeId],
+) -> Result<Vec<MetadataRecord>, ControllerError> {
+    let refuse = |kind, message: String| Err(ControllerError::new(kind, message));
     let id = node.0;
     if image.broker(node).is_none() {
-        return refuse(Why::UnknownBroker, format!("there is no broker {id}"));
+        return refuse(ControllerErrorKind::UnknownBroker, format!("there is no broker {id}"));
     }
     let partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)));
     let mut held = partitions.filter(|(_, partition)| partition.replicas.contains(&node));
@@ -25,14 +29,17 @@ pub fn unregister(image: &Image, node: NodeId, voters: &[NodeId]) -> Result<Vec<
              and try again",
             more + 1
         );
-        return refuse(Why::InvalidRequest, message);
+        return refuse(ControllerErrorKind::InvalidRequest, message);
     }
     if image.is_live(node) {
-        return refuse(Why::InvalidRequest, format!("broker {id} is running: stop it, and try again"));
+        return refuse(
+            ControllerErrorKind::InvalidRequest,
+            format!("broker {id} is running: stop it, and try again"),
+        );
     }
     if voters == [node] {
         let message = format!("cannot unregister broker {id}: it is the only metadata voter");
-        return refuse(Why::InvalidRequest, message);
+        return refuse(ControllerErrorKind::InvalidRequest, message);
     }
     // Remove the cordon, so that a future broker with this ID receives replicas.
     let resource = ConfigResource::Broker(node);

@@ -14,13 +14,13 @@ const VOTERS_WANTED: usize = 3;
 
 /// Whether a broker can be promoted to a voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Candidate {
+pub enum VoterReadiness {
     /// The broker has caught up with the metadata log.
     Ready,
     /// The broker must first catch up or reconnect.
-    Later,
+    NotReady,
     /// The broker is configured not to vote.
-    Never,
+    Disabled,
 }
 
 /// The sorted voter set that should replace the sorted `voters`. Returns `None` if no change is needed or no
@@ -30,7 +30,7 @@ pub enum Candidate {
 pub fn next_voters(
     image: &Image,
     (voters, leader): (&[ReplicaKey], NodeId),
-    readiness: impl Fn(NodeId) -> Candidate,
+    readiness: impl Fn(NodeId) -> VoterReadiness,
     is_lost: impl Fn(NodeId) -> bool,
 ) -> Option<Vec<ReplicaKey>> {
     let key = |node| image.session(node).map(|session| ReplicaKey { node, directory: session.directory });
@@ -50,7 +50,7 @@ pub fn next_voters(
     let grows = live >= VOTERS_WANTED && !planted(Bug::KeepOneVoter);
     let mut count = if grows { voters.len().max(VOTERS_WANTED) } else { voters.len() };
     let may_vote =
-        |node| voters.iter().any(|voter| voter.node == node) || readiness(node) != Candidate::Never;
+        |node| voters.iter().any(|voter| voter.node == node) || readiness(node) != VoterReadiness::Disabled;
     let remaining = image.brokers().filter(|(node, _)| may_vote(*node)).count().max(1);
     if has_left && count > remaining {
         count = if remaining.is_multiple_of(2) { remaining - 1 } else { remaining };
@@ -61,7 +61,7 @@ pub fn next_voters(
         if next.len() < count
             && !has(&next, node)
             && image.is_live(node)
-            && readiness(node) == Candidate::Ready
+            && readiness(node) == VoterReadiness::Ready
         {
             next.extend(key(node));
         }

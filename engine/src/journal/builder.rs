@@ -5,12 +5,12 @@ use std::ops::{Deref, DerefMut, Range};
 use smallvec::SmallVec;
 use zerocopy::IntoBytes;
 
-use super::ends::{ENDS_BYTES_MAX, LogEnd};
-use super::extent::{Extent, Shape};
+use super::extent::{BlockSplit, Extent};
+use super::high_watermark::HighWatermarkEntry;
 use super::layout::{
-    BatchPlace, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, FrameHeader,
+    BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, FrameHeader,
 };
-use super::shown::ShownTo;
+use super::log_ends::{LOG_ENDS_BYTES_MAX, LogEnd};
 use crate::base::{Bug, Offset, planted};
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES};
@@ -39,12 +39,12 @@ pub struct FrameEntry {
     /// The batch's length in bytes, or 0 for an entry without a batch.
     pub bytes: u32,
     /// Where the batch's bytes are stored.
-    pub stored: Stored,
+    pub stored: BatchStorage,
 }
 
 /// Where a commit stores the bytes of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stored {
+pub enum BatchStorage {
     /// The whole batch is in the frame.
     Frame,
     /// The full blocks are in [`SealedFrame::extents`] at this index. The head and tail are in the frame.
@@ -139,7 +139,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     /// ignores `limit` and accepts any batch that the format allows.
     #[must_use]
     pub fn fits(&self, batch_bytes: usize, limit: usize) -> bool {
-        let format_limit = FRAME_BYTES_MAX - ENDS_BYTES_MAX;
+        let format_limit = FRAME_BYTES_MAX - LOG_ENDS_BYTES_MAX;
         let limit = if self.is_empty() { format_limit } else { limit.min(format_limit) };
         self.bytes.max(FRAME_HEADER_BYTES) + self.extent_bytes + ENTRY_BYTES + batch_bytes <= limit
     }
@@ -155,7 +155,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     pub fn push_batch(
         &mut self,
         slot: u32,
-        place: &BatchPlace,
+        place: &BatchPlacement,
         batch: &[u8],
         durable: bool,
         allocate: impl FnMut(usize) -> Option<B>,
@@ -172,7 +172,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.put(&head);
         self.put(&batch[HEADER_BYTES..]);
         self.needs_flush |= durable;
-        self.entries.push(FrameEntry::batch(slot, place, &header, start, batch.len(), Stored::Frame));
+        self.entries.push(FrameEntry::batch(slot, place, &header, start, batch.len(), BatchStorage::Frame));
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     pub fn push_extent(
         &mut self,
         slot: u32,
-        place: &BatchPlace,
+        place: &BatchPlacement,
         batch: &[u8],
         share: usize,
         mut allocate: impl FnMut(usize) -> Option<B>,
@@ -200,14 +200,14 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             "batch of {} bytes overflows the frame",
             batch.len()
         );
-        let shape = Shape::of(place.position, batch.len());
+        let shape = BlockSplit::of(place.position, batch.len());
         assert!(
             shape.middle > 0,
             "batch of {} bytes at position {} covers no full block",
             batch.len(),
             place.position
         );
-        let joined = self.extents.iter().rposition(|extent| extent.leads_to(slot, place));
+        let joined = self.extents.iter().rposition(|extent| extent.is_continued_by(slot, place));
         let (index, new_extent) = (joined.unwrap_or(self.extents.len()), Extent::new(slot, place));
         let tail_at = shape.head + shape.middle;
         let own = joined.map_or(shape.head, |_| 0)..tail_at;
@@ -219,7 +219,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
 
         let (head, header) = stamped(place, batch);
         let stamped = [&head[..], &batch[HEADER_BYTES..]];
-        let ends = || within(&stamped, 0..shape.head).chain(within(&stamped, tail_at..batch.len()));
+        let ends = || slice_range(&stamped, 0..shape.head).chain(slice_range(&stamped, tail_at..batch.len()));
         let crc = ends().fold(crc32c::crc32c(&head), crc32c::crc32c_append);
         self.put_entry(&EntryHeader::extent(place, shape.payload_bytes() as u32, crc));
         self.put(&head);
@@ -231,11 +231,13 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         extent.buffers.extend(buffers);
         let tail_before = std::mem::replace(&mut extent.tail, self.bytes - shape.tail..self.bytes);
         let tail_before = if planted(Bug::SpoilSeam) { 0..tail_before.len() } else { tail_before };
-        within(&self.buffers, tail_before).chain(within(&stamped, own)).for_each(|part| extent.put(part));
+        slice_range(&self.buffers, tail_before)
+            .chain(slice_range(&stamped, own))
+            .for_each(|part| extent.put(part));
 
         self.needs_flush = true;
         self.extent_bytes += shape.middle;
-        let stored = Stored::Extent(index as u32);
+        let stored = BatchStorage::Extent(index as u32);
         self.entries.push(FrameEntry::batch(slot, place, &header, start, batch.len(), stored));
         Ok(())
     }
@@ -247,12 +249,12 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     pub fn push_log_start(
         &mut self,
         slot: u32,
-        place: &BatchPlace,
+        place: &BatchPlacement,
         allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         self.reserve(ENTRY_BYTES, allocate)?;
         self.put_entry(&EntryHeader::log_start(place));
-        self.note_without_batch(slot, place);
+        self.track_without_batch(slot, place);
         Ok(())
     }
 
@@ -267,7 +269,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     pub fn push_state(
         &mut self,
         slot: u32,
-        place: &BatchPlace,
+        place: &BatchPlacement,
         state: &[u8],
         allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
@@ -279,7 +281,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.reserve(ENTRY_BYTES + state.len(), allocate)?;
         self.put_entry(&EntryHeader::state(place, state.len() as u32, crc32c::crc32c(state)));
         self.put(state);
-        self.note_without_batch(slot, place);
+        self.track_without_batch(slot, place);
         Ok(())
     }
 
@@ -290,14 +292,18 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     ///
     /// # Panics
     /// If the list exceeds the space that frames reserve for it.
-    pub fn push_ends(
+    pub fn push_log_ends(
         &mut self,
         ends: &[LogEnd],
         allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         let payload = ends.as_bytes();
-        assert!(ENTRY_BYTES + payload.len() <= ENDS_BYTES_MAX, "too many log end offsets: {}", ends.len());
-        self.push_list(EntryKind::Ends, payload, allocate)
+        assert!(
+            ENTRY_BYTES + payload.len() <= LOG_ENDS_BYTES_MAX,
+            "too many log end offsets: {}",
+            ends.len()
+        );
+        self.push_list(EntryKind::LogEnds, payload, allocate)
     }
 
     /// Adds a list of high watermarks. Set `durable` if any belongs to a durable topic, so that the frame is flushed.
@@ -307,9 +313,9 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     ///
     /// # Panics
     /// If the list does not fit in the frame.
-    pub fn push_shown(
+    pub fn push_high_watermarks(
         &mut self,
-        watermarks: &[ShownTo],
+        watermarks: &[HighWatermarkEntry],
         durable: bool,
         allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
@@ -319,7 +325,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             "{} high watermarks overflow the frame",
             watermarks.len()
         );
-        self.push_list(EntryKind::Shown, payload, allocate)?;
+        self.push_list(EntryKind::HighWatermarks, payload, allocate)?;
         self.needs_flush |= durable;
         Ok(())
     }
@@ -338,7 +344,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
     }
 
     /// Tracks an entry that carries a log start offset but no batch.
-    fn note_without_batch(&mut self, slot: u32, place: &BatchPlace) {
+    fn track_without_batch(&mut self, slot: u32, place: &BatchPlacement) {
         self.needs_flush = true;
         self.entries.push(FrameEntry {
             slot,
@@ -349,7 +355,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             position: place.position,
             start: self.bytes as u32,
             bytes: 0,
-            stored: Stored::Frame,
+            stored: BatchStorage::Frame,
         });
     }
 
@@ -456,11 +462,11 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
 impl FrameEntry {
     fn batch(
         slot: u32,
-        place: &BatchPlace,
+        place: &BatchPlacement,
         header: &BatchHeader,
         start: u32,
         bytes: usize,
-        stored: Stored,
+        stored: BatchStorage,
     ) -> FrameEntry {
         FrameEntry {
             slot,
@@ -477,7 +483,7 @@ impl FrameEntry {
 }
 
 /// Returns the batch's header with the assigned base offset and leader epoch, both as bytes and parsed.
-fn stamped(place: &BatchPlace, batch: &[u8]) -> ([u8; HEADER_BYTES], BatchHeader) {
+fn stamped(place: &BatchPlacement, batch: &[u8]) -> ([u8; HEADER_BYTES], BatchHeader) {
     let mut head = [0u8; HEADER_BYTES];
     head.copy_from_slice(&batch[..HEADER_BYTES]);
     let header = BatchHeader::peek_mut(&mut head).expect("the buffer has the size of a batch header");
@@ -487,7 +493,7 @@ fn stamped(place: &BatchPlace, batch: &[u8]) -> ([u8; HEADER_BYTES], BatchHeader
 }
 
 /// Iterates over the slices that make up `range` of the concatenated `parts`.
-fn within<P: Deref<Target = [u8]>>(parts: &[P], mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
+fn slice_range<P: Deref<Target = [u8]>>(parts: &[P], mut range: Range<usize>) -> impl Iterator<Item = &[u8]> {
     parts.iter().map(move |part| {
         let overlap = range.start.min(part.len())..range.end.min(part.len());
         range = range.start - overlap.start..range.end - overlap.end;

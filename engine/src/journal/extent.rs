@@ -38,14 +38,14 @@ use std::ops::{DerefMut, Range};
 use smallvec::SmallVec;
 use zerocopy::IntoBytes;
 
-use super::layout::BatchPlace;
+use super::layout::BatchPlacement;
 use crate::base::Offset;
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES, crc_matches};
 
 /// The division of a batch at its segment's block boundaries. `head + middle + tail` is the batch length in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Shape {
+pub struct BlockSplit {
     /// The number of bytes before the first block boundary.
     pub head: usize,
     /// The number of bytes in full blocks.
@@ -54,16 +54,16 @@ pub struct Shape {
     pub tail: usize,
 }
 
-impl Shape {
+impl BlockSplit {
     /// Splits a batch of length `bytes` at segment `position`. A batch that covers no full block is all head.
     #[must_use]
-    pub fn of(position: u64, bytes: usize) -> Shape {
+    pub fn of(position: u64, bytes: usize) -> BlockSplit {
         let head = (position.wrapping_neg() % BLOCK as u64) as usize;
         let middle = bytes.saturating_sub(head) / BLOCK * BLOCK;
         if middle == 0 {
-            return Shape { head: bytes, middle: 0, tail: 0 };
+            return BlockSplit { head: bytes, middle: 0, tail: 0 };
         }
-        Shape { head, middle, tail: bytes - head - middle }
+        BlockSplit { head, middle, tail: bytes - head - middle }
     }
 
     /// Returns the payload size of the batch's extent entry.
@@ -88,7 +88,7 @@ pub struct Extent<B> {
 
 impl<B: DerefMut<Target = [u8]>> Extent<B> {
     /// Creates an empty extent for the batch at `place`.
-    pub(super) fn new(slot: u32, place: &BatchPlace) -> Extent<B> {
+    pub(super) fn new(slot: u32, place: &BatchPlacement) -> Extent<B> {
         let at = place.position.next_multiple_of(BLOCK as u64);
         Extent { slot, at, buffers: SmallVec::new(), segment: place.segment, tail: 0..0 }
     }
@@ -100,7 +100,7 @@ impl<B: DerefMut<Target = [u8]>> Extent<B> {
     }
 
     /// Whether the batch at `place` directly follows this extent's last batch.
-    pub(super) fn leads_to(&self, slot: u32, place: &BatchPlace) -> bool {
+    pub(super) fn is_continued_by(&self, slot: u32, place: &BatchPlacement) -> bool {
         (self.slot, self.segment) == (slot, place.segment)
             && self.at + (self.bytes() + self.tail.len()) as u64 == place.position
     }
@@ -157,10 +157,10 @@ pub struct ExtentView<'a> {
 impl<'a> ExtentView<'a> {
     /// Parses the payload of an extent entry. Returns `None` if it is inconsistent or does not match `place`.
     #[must_use]
-    pub fn read(place: &BatchPlace, payload: &'a [u8]) -> Option<ExtentView<'a>> {
+    pub fn read(place: &BatchPlacement, payload: &'a [u8]) -> Option<ExtentView<'a>> {
         let header = BatchHeader::peek(payload)?;
         let total = header.total_bytes()?;
-        let shape = Shape::of(place.position, total);
+        let shape = BlockSplit::of(place.position, total);
         let is_valid = shape.middle > 0
             && payload.len() == shape.payload_bytes()
             && header.base_offset() == place.base_offset
@@ -174,7 +174,7 @@ impl<'a> ExtentView<'a> {
     /// Whether `middle`, joined with the head and tail, forms a valid batch with the expected header. This rejects
     /// stale data from an earlier use of the file.
     #[must_use]
-    pub fn holds(&self, middle: &[u8]) -> bool {
+    pub fn matches_middle(&self, middle: &[u8]) -> bool {
         if middle.len() != self.middle {
             return false;
         }

@@ -113,7 +113,7 @@ pub fn next_incarnation(highest: u64, core: u16) -> u64 {
 /// Whether a file or frame with this incarnation may belong to `core`. Incarnations below 65,536 use an older format
 /// without the core, so they may belong to any core.
 #[must_use]
-pub fn may_be_of(incarnation: u64, core: u16) -> bool {
+pub fn may_belong_to_core(incarnation: u64, core: u16) -> bool {
     incarnation >> CORE_BITS == 0 || incarnation as u16 == core
 }
 
@@ -319,9 +319,9 @@ pub enum EntryKind {
     /// A snapshot of a partition's state, which supersedes the partition's earlier entries.
     State,
     /// The log end offsets of partitions that appear in the previous frame but not in this one.
-    Ends,
+    LogEnds,
     /// The high watermarks of replicated partitions.
-    Shown,
+    HighWatermarks,
 }
 
 impl EntryKind {
@@ -331,8 +331,8 @@ impl EntryKind {
             EntryKind::LogStart => 2,
             EntryKind::Extent => 4,
             EntryKind::State => 5,
-            EntryKind::Ends => 6,
-            EntryKind::Shown => 7,
+            EntryKind::LogEnds => 6,
+            EntryKind::HighWatermarks => 7,
         }
     }
 }
@@ -360,7 +360,7 @@ const _: () = assert!(size_of::<EntryHeader>() == ENTRY_BYTES);
 
 /// The partition, offsets and segment position assigned to a batch. Stored in the batch's entry header.
 #[derive(Clone, Copy, Debug)]
-pub struct BatchPlace {
+pub struct BatchPlacement {
     /// The partition.
     pub key: PartitionKey,
     /// The partition's ownership generation.
@@ -382,7 +382,7 @@ pub struct BatchPlace {
 impl EntryHeader {
     /// Creates the header of a batch entry.
     #[must_use]
-    pub fn batch(place: &BatchPlace, payload_bytes: u32) -> EntryHeader {
+    pub fn batch(place: &BatchPlacement, payload_bytes: u32) -> EntryHeader {
         EntryHeader {
             kind: EntryKind::Batch.code(),
             zero: [0; 3],
@@ -402,13 +402,13 @@ impl EntryHeader {
 
     /// Creates the header of a log start entry.
     #[must_use]
-    pub fn log_start(place: &BatchPlace) -> EntryHeader {
+    pub fn log_start(place: &BatchPlacement) -> EntryHeader {
         EntryHeader { kind: EntryKind::LogStart.code(), ..EntryHeader::batch(place, 0) }
     }
 
     /// Creates the header of an extent entry from its payload's length and CRC-32C.
     #[must_use]
-    pub fn extent(place: &BatchPlace, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
+    pub fn extent(place: &BatchPlacement, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
         EntryHeader {
             kind: EntryKind::Extent.code(),
             payload_crc: payload_crc.into(),
@@ -418,7 +418,7 @@ impl EntryHeader {
 
     /// Creates the header of a state entry from its payload's length and CRC-32C.
     #[must_use]
-    pub fn state(place: &BatchPlace, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
+    pub fn state(place: &BatchPlacement, payload_bytes: u32, payload_crc: u32) -> EntryHeader {
         EntryHeader {
             kind: EntryKind::State.code(),
             ..EntryHeader::extent(place, payload_bytes, payload_crc)
@@ -450,8 +450,8 @@ impl EntryHeader {
             2 => Some(EntryKind::LogStart),
             4 => Some(EntryKind::Extent),
             5 => Some(EntryKind::State),
-            6 => Some(EntryKind::Ends),
-            7 => Some(EntryKind::Shown),
+            6 => Some(EntryKind::LogEnds),
+            7 => Some(EntryKind::HighWatermarks),
             _ => None,
         }
     }
@@ -470,8 +470,8 @@ impl EntryHeader {
 
     /// The entry's partition, offsets and segment position.
     #[must_use]
-    pub fn place(&self) -> BatchPlace {
-        BatchPlace {
+    pub fn place(&self) -> BatchPlacement {
+        BatchPlacement {
             key: PartitionKey {
                 topic: TopicId(uuid::Uuid::from_bytes(self.topic)),
                 index: self.partition.get(),

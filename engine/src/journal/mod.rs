@@ -21,22 +21,25 @@
 //! | `scan` | verifying frames, and distinguishing a torn write from corruption |
 
 mod builder;
-mod ends;
 mod extent;
+mod high_watermark;
 mod layout;
+mod log_ends;
 mod reframe;
 mod ring;
 mod scan;
-mod shown;
 
-pub use builder::{FrameBuilder, FrameEntry, NoMemory, SealedFrame, Stored};
-pub use ends::LogEnd;
-pub use extent::{Extent, ExtentView, Shape};
+pub use builder::{BatchStorage, FrameBuilder, FrameEntry, NoMemory, SealedFrame};
+pub use extent::{BlockSplit, Extent, ExtentView};
+pub use high_watermark::HighWatermarkEntry;
 pub use layout::{
-    BatchPlace, ENTRY_BYTES, EntryHeader, EntryKind, FILE_HEADER_BYTES, FRAME_BYTES_MAX, FRAME_HEADER_BYTES,
-    FileHeader, FrameHeader, file_name, file_number, may_be_of, next_incarnation,
+    BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FILE_HEADER_BYTES, FRAME_BYTES_MAX,
+    FRAME_HEADER_BYTES, FileHeader, FrameHeader, file_name, file_number, may_belong_to_core,
+    next_incarnation,
 };
+pub use log_ends::LogEnd;
 pub use reframe::reframe;
-pub use ring::{JournalFile, Ring};
-pub use scan::{Entries, Entry, FrameError, FrameView, ScanEnd, Verdict, judge};
-pub use shown::ShownTo;
+pub use ring::{JournalFile, JournalRing};
+pub use scan::{
+    FrameError, FrameView, JournalEntries, JournalEntry, ScanEnd, ScanVerdict, classify_scan_end,
+};

@@ -57,11 +57,11 @@ pub fn reframe(
 mod tests {
     use super::*;
     use crate::base::{LeaderEpoch, Offset, PartitionKey, WallMs};
-    use crate::journal::{BatchPlace, FrameBuilder, FrameView, Shape};
+    use crate::journal::{BatchPlacement, BlockSplit, FrameBuilder, FrameView};
     use crate::record::{BatchBuilder, Codec};
 
-    fn place(base: i64, position: u64) -> BatchPlace {
-        BatchPlace {
+    fn place(base: i64, position: u64) -> BatchPlacement {
+        BatchPlacement {
             key: PartitionKey::default(),
             generation: 1,
             leader_epoch: LeaderEpoch(4),
@@ -102,9 +102,9 @@ mod tests {
             let kind = |i| if converted.contains(&i) { EntryKind::Batch } else { EntryKind::Extent };
             assert_eq!(kinds, [EntryKind::Batch, kind(0), kind(1), EntryKind::LogStart]);
             for (i, entry) in view.entries().enumerate().filter(|(_, e)| e.kind == EntryKind::Extent) {
-                assert!(entry.extent().expect("an extent").holds(&middle(i - 1)));
+                assert!(entry.extent().expect("an extent").matches_middle(&middle(i - 1)));
             }
         }
-        assert_eq!(Shape::of(5_000, large.len()).middle, middle(1).len());
+        assert_eq!(BlockSplit::of(5_000, large.len()).middle, middle(1).len());
     }
 }

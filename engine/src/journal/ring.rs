@@ -15,7 +15,7 @@ pub struct JournalFile {
 
 /// A file that holds frames.
 #[derive(Clone, Copy, Debug)]
-struct Used {
+struct UsedFile {
     file: JournalFile,
     last_sequence: u64,
     /// Where the next frame goes.
@@ -26,7 +26,7 @@ struct Used {
 
 /// A file that must not be reused, even if it is free, while the header of its successor `next` is not durable.
 #[derive(Clone, Copy, Debug)]
-struct Kept {
+struct PinnedFile {
     file: JournalFile,
     next: JournalFile,
 }
@@ -39,26 +39,26 @@ struct Kept {
 /// After an I/O error, a file goes `active → failed → deletable` and is never written again. It becomes deletable once
 /// a checkpoint covers its last frame.
 #[derive(Debug, Default)]
-pub struct Ring {
+pub struct JournalRing {
     /// The highest sequence that a checkpoint covers.
     covered: u64,
     /// The active file's number and write position when the current checkpoint started.
     mark: Option<(u32, u64)>,
-    active: Option<Used>,
-    sealed: VecDeque<Used>,
+    active: Option<UsedFile>,
+    sealed: VecDeque<UsedFile>,
     free: VecDeque<JournalFile>,
     /// Files that failed and hold frames that no checkpoint covers yet.
-    aside: Vec<Used>,
+    failed: Vec<UsedFile>,
     /// Failed files that recovery no longer needs.
-    gone: Vec<JournalFile>,
-    kept: Option<Kept>,
+    deletable: Vec<JournalFile>,
+    pinned: Option<PinnedFile>,
 }
 
-impl Ring {
+impl JournalRing {
     /// Creates a ring without files.
     #[must_use]
-    pub fn new() -> Ring {
-        Ring::default()
+    pub fn new() -> JournalRing {
+        JournalRing::default()
     }
 
     /// Returns the number of active, sealed and free files.
@@ -104,21 +104,21 @@ impl Ring {
     /// [`JournalRing::unpin`], or until the active file has failed and a checkpoint covers it.
     ///
     /// Returns false if another file is still pinned or there is no file to pin.
-    pub fn keep_last(&mut self) -> bool {
-        let (None, Some(last), Some(active)) = (self.kept, self.sealed.back(), self.active) else {
+    pub fn pin_previous(&mut self) -> bool {
+        let (None, Some(last), Some(active)) = (self.pinned, self.sealed.back(), self.active) else {
             return false;
         };
-        self.kept = Some(Kept { file: last.file, next: active.file });
+        self.pinned = Some(PinnedFile { file: last.file, next: active.file });
         true
     }
 
     /// Releases the pinned file. Call this once the header of its successor is durable.
-    pub fn keep_none(&mut self) {
-        self.kept = None;
+    pub fn unpin(&mut self) {
+        self.pinned = None;
     }
 
     /// Records the write position at the start of a checkpoint. The next trim counts the frames before it as covered.
-    pub fn mark(&mut self) {
+    pub fn mark_checkpoint_start(&mut self) {
         self.mark = self.active.map(|used| (used.file.number, used.end));
     }
 
@@ -129,7 +129,7 @@ impl Ring {
 
     /// Reserves `bytes` for a frame in the active file and returns the file and position. Returns `None` if the frame
     /// does not fit or no file is active.
-    pub fn place(&mut self, sequence: u64, bytes: usize) -> Option<(JournalFile, u64)> {
+    pub fn reserve(&mut self, sequence: u64, bytes: usize) -> Option<(JournalFile, u64)> {
         let active = self.active.as_mut()?;
         if active.end + bytes as u64 > active.file.bytes {
             return None;
@@ -145,7 +145,7 @@ impl Ring {
     /// `None` if a checkpoint must free a file first.
     pub fn advance(&mut self, first_sequence: u64, bytes: usize) -> Option<JournalFile> {
         let fits = |f: &JournalFile| FILE_HEADER_BYTES + bytes as u64 <= f.bytes;
-        let pinned = self.kept.map(|pinned| pinned.file);
+        let pinned = self.pinned.map(|pinned| pinned.file);
         let file = match self.free.iter().position(|file| fits(file) && pinned != Some(*file)) {
             Some(index) => self.free.remove(index)?,
             None => self.active.filter(|a| a.last_sequence <= self.covered && fits(&a.file))?.file,
@@ -156,37 +156,37 @@ impl Ring {
             self.sealed.push_back(full);
         }
         let (last_sequence, end) = (first_sequence - 1, FILE_HEADER_BYTES);
-        self.active = Some(Used { file, last_sequence, end, covered: 0 });
+        self.active = Some(UsedFile { file, last_sequence, end, covered: 0 });
         Some(file)
     }
 
     /// Takes the active file out of use after an I/O error, and returns its number.
-    pub fn set_aside(&mut self) -> Option<u32> {
+    pub fn fail_active(&mut self) -> Option<u32> {
         let failed = self.active.take()?;
-        self.aside.push(failed);
+        self.failed.push(failed);
         Some(failed.file.number)
     }
 
     /// Returns the active file to the free list. It must not contain an acknowledged frame.
-    pub fn give_back(&mut self) {
+    pub fn free_active(&mut self) {
         self.free.extend(self.active.take().map(|used| used.file));
     }
 
     /// Marks the active file for deletion. It must not contain an acknowledged frame.
-    pub fn abandon(&mut self) {
-        self.gone.extend(self.active.take().map(|used| used.file));
+    pub fn discard_active(&mut self) {
+        self.deletable.extend(self.active.take().map(|used| used.file));
     }
 
     /// Whether a checkpoint of the frames up to `durable` would make a failed file deletable. That requires the file's
     /// last frames to have been rewritten to another file and acknowledged.
     #[must_use]
-    pub fn lets_go_below(&self, durable: u64) -> bool {
-        self.aside.iter().any(|used| used.last_sequence <= durable)
+    pub fn would_release_failed(&self, durable: u64) -> bool {
+        self.failed.iter().any(|used| used.last_sequence <= durable)
     }
 
     /// Removes and returns the failed files that can be deleted.
-    pub fn take_gone(&mut self) -> Vec<JournalFile> {
-        std::mem::take(&mut self.gone)
+    pub fn take_deletable(&mut self) -> Vec<JournalFile> {
+        std::mem::take(&mut self.deletable)
     }
 
     /// Frees every sealed file whose frames are all at or below `covered`.
@@ -198,11 +198,11 @@ impl Ring {
         {
             active.covered = end;
         }
-        let (deletable, failed): (Vec<Used>, Vec<Used>) =
-            self.aside.drain(..).partition(|used| used.last_sequence <= covered);
-        self.aside = failed;
-        self.kept.take_if(|pinned| deletable.iter().any(|used| used.file == pinned.next));
-        self.gone.extend(deletable.into_iter().map(|used| used.file));
+        let (deletable, failed): (Vec<UsedFile>, Vec<UsedFile>) =
+            self.failed.drain(..).partition(|used| used.last_sequence <= covered);
+        self.failed = failed;
+        self.pinned.take_if(|pinned| deletable.iter().any(|used| used.file == pinned.next));
+        self.deletable.extend(deletable.into_iter().map(|used| used.file));
         while let Some(used) = self.sealed.front() {
             if used.last_sequence > covered {
                 break;

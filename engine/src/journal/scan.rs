@@ -7,10 +7,10 @@
 
 use zerocopy::FromBytes;
 
-use super::ends::LogEnd;
 use super::extent::ExtentView;
-use super::layout::{BatchPlace, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, FrameHeader};
-use super::shown::ShownTo;
+use super::high_watermark::HighWatermarkEntry;
+use super::layout::{BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, FrameHeader};
+use super::log_ends::LogEnd;
 use crate::base::{Bug, planted};
 use crate::record::{BatchHeader, HEADER_BYTES, MAGIC, crc_matches};
 
@@ -57,11 +57,11 @@ pub struct FrameView<'a> {
 
 /// One entry of a verified frame.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'a> {
+pub struct JournalEntry<'a> {
     /// The entry's type.
     pub kind: EntryKind,
     /// The entry's partition, offsets and segment position.
-    pub place: BatchPlace,
+    pub place: BatchPlacement,
     /// The payload, whose format depends on [`EntryKind`].
     pub payload: &'a [u8],
     /// Where the payload starts, in bytes from the frame's start.
@@ -69,7 +69,7 @@ pub struct Entry<'a> {
     payload_crc: u32,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> JournalEntry<'a> {
     /// Returns the batch header of a batch or extent entry, or `None` for other kinds.
     #[must_use]
     pub fn header(&self) -> Option<&'a BatchHeader> {
@@ -85,16 +85,16 @@ impl<'a> Entry<'a> {
 
     /// Returns the records of a log end entry, or an empty slice for other kinds.
     #[must_use]
-    pub fn ends(&self) -> &'a [LogEnd] {
-        let payload = if self.kind == EntryKind::Ends { self.payload } else { &[] };
+    pub fn log_ends(&self) -> &'a [LogEnd] {
+        let payload = if self.kind == EntryKind::LogEnds { self.payload } else { &[] };
         <[LogEnd]>::ref_from_bytes(payload).unwrap_or_default()
     }
 
     /// Returns the records of a high watermark entry, or an empty slice for other kinds.
     #[must_use]
-    pub fn shown(&self) -> &'a [ShownTo] {
-        let payload = if self.kind == EntryKind::Shown { self.payload } else { &[] };
-        <[ShownTo]>::ref_from_bytes(payload).unwrap_or_default()
+    pub fn high_watermarks(&self) -> &'a [HighWatermarkEntry] {
+        let payload = if self.kind == EntryKind::HighWatermarks { self.payload } else { &[] };
+        <[HighWatermarkEntry]>::ref_from_bytes(payload).unwrap_or_default()
     }
 }
 
@@ -136,7 +136,7 @@ impl<'a> FrameView<'a> {
         }
         let view = FrameView { header, entries };
         for entry in view.entries() {
-            if !payload_holds(&entry) {
+            if !is_payload_valid(&entry) {
                 return Err(FrameError::Batch { sequence, at: entry.at });
             }
         }
@@ -145,21 +145,21 @@ impl<'a> FrameView<'a> {
 
     /// Iterates over the entries in order, skipping unknown kinds from newer releases.
     #[must_use]
-    pub fn entries(&self) -> Entries<'a> {
-        Entries { rest: self.entries, at: FRAME_HEADER_BYTES }
+    pub fn entries(&self) -> JournalEntries<'a> {
+        JournalEntries { rest: self.entries, at: FRAME_HEADER_BYTES }
     }
 }
 
 /// An iterator over the entries of a verified frame.
-pub struct Entries<'a> {
+pub struct JournalEntries<'a> {
     rest: &'a [u8],
     at: usize,
 }
 
-impl<'a> Iterator for Entries<'a> {
-    type Item = Entry<'a>;
+impl<'a> Iterator for JournalEntries<'a> {
+    type Item = JournalEntry<'a>;
 
-    fn next(&mut self) -> Option<Entry<'a>> {
+    fn next(&mut self) -> Option<JournalEntry<'a>> {
         loop {
             let header = EntryHeader::peek(self.rest)?;
             let (payload, rest) = self.rest[ENTRY_BYTES..].split_at(header.payload_bytes());
@@ -168,25 +168,25 @@ impl<'a> Iterator for Entries<'a> {
             self.at = at + payload.len();
             if let Some(kind) = header.kind() {
                 let payload_crc = header.payload_crc();
-                return Some(Entry { kind, place: header.place(), payload, at, payload_crc });
+                return Some(JournalEntry { kind, place: header.place(), payload, at, payload_crc });
             }
         }
     }
 }
 
 /// Whether the payload is intact and matches its entry header.
-fn payload_holds(entry: &Entry<'_>) -> bool {
+fn is_payload_valid(entry: &JournalEntry<'_>) -> bool {
     match entry.kind {
-        EntryKind::Batch => batch_holds(entry),
+        EntryKind::Batch => is_batch_valid(entry),
         EntryKind::Extent => crc32c::crc32c(entry.payload) == entry.payload_crc && entry.extent().is_some(),
-        EntryKind::State | EntryKind::Ends | EntryKind::Shown => {
+        EntryKind::State | EntryKind::LogEnds | EntryKind::HighWatermarks => {
             crc32c::crc32c(entry.payload) == entry.payload_crc
         }
         EntryKind::LogStart => true,
     }
 }
 
-fn batch_holds(entry: &Entry<'_>) -> bool {
+fn is_batch_valid(entry: &JournalEntry<'_>) -> bool {
     let Some(header) = entry.header() else { return false };
     entry.payload.len() >= HEADER_BYTES
         && header.total_bytes() == Some(entry.payload.len())
@@ -209,22 +209,22 @@ pub struct ScanEnd {
 
 /// The cause of a missing or invalid frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum ScanVerdict {
     /// There is no evidence that the frame was flushed. The journal ends here, and later frames are discarded.
     Torn,
     /// The frame was once durable. Recovery preserves the bytes, quarantines the affected partitions and reports it.
-    Damaged,
+    Corrupt,
 }
 
 /// Classifies an invalid frame: corrupt if it is at or below the highest flush mark, otherwise torn.
 #[must_use]
-pub fn judge(end: ScanEnd) -> Verdict {
+pub fn classify_scan_end(end: ScanEnd) -> ScanVerdict {
     if planted(Bug::TearIsDamage) {
-        return Verdict::Damaged;
+        return ScanVerdict::Corrupt;
     }
     if end.missing <= end.flush_mark && !planted(Bug::TruncateDamage) {
-        Verdict::Damaged
+        ScanVerdict::Corrupt
     } else {
-        Verdict::Torn
+        ScanVerdict::Torn
     }
 }

@@ -6,22 +6,22 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::cluster::word::Word;
+use super::cluster::rpc_message::RpcMessage;
 use super::core::Core;
-use super::requests::internal_topics::create_unless_there;
+use super::requests::internal_topics::create_if_missing;
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::record::{BatchBuilder, Codec};
 use crate::security::AuditEvent;
 
 /// How often queued events are sent.
-const SENT_EVERY: Duration = Duration::from_millis(200);
+const SEND_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<R: Runtime> Core<R> {
     /// Sends this core's audit events to the audit topic until the task is stopped.
-    pub(super) async fn feed_audit_topic(self: Rc<Self>, topic: String) {
+    pub(super) async fn run_audit_writer(self: Rc<Self>, topic: String) {
         loop {
-            self.runtime.beat(SENT_EVERY).await;
+            self.runtime.beat(SEND_INTERVAL).await;
             let (events, dropped) = self.audit.take();
             self.counters.audit_events_dropped.add(dropped);
             while !events.is_empty() && !self.send_audit(&topic, &events).await {
@@ -32,13 +32,13 @@ impl<R: Runtime> Core<R> {
                         "failed to create or write ringlog.audit.topic; queueing audit events and retrying"
                     );
                 }
-                self.runtime.sleep(SENT_EVERY).await;
+                self.runtime.sleep(SEND_INTERVAL).await;
             }
         }
     }
 
     async fn send_audit(self: &Rc<Self>, topic: &str, events: &[AuditEvent]) -> bool {
-        if create_unless_there(self, topic).await.is_err() {
+        if create_if_missing(self, topic).await.is_err() {
             return false;
         }
         let leader = self.catalog().topic(topic).and_then(|entry| entry.topic.partitions.first()?.leader);
@@ -46,13 +46,13 @@ impl<R: Runtime> Core<R> {
         if leader == self.node.id {
             return self.append_audit(events).await;
         }
-        let message = Word::Audit(events.to_vec()).encode();
+        let message = RpcMessage::Audit(events.to_vec()).encode();
         self.call(CoreId(0), move |core| async move { core.peers.send(leader, message).is_ok() }).await
     }
 
     /// Appends audit events forwarded by another broker. The two brokers may disagree about the leader, so events that
     /// cannot be appended here join this core's own queue.
-    pub(super) async fn take_audit(self: Rc<Self>, events: Vec<AuditEvent>) {
+    pub(super) async fn handle_audit_events(self: Rc<Self>, events: Vec<AuditEvent>) {
         if !events.is_empty() && !self.append_audit(&events).await {
             events.into_iter().for_each(|event| self.audit.keep(event));
         }

@@ -45,7 +45,7 @@ pub struct Catalog {
     ignored: Vec<ConfigError>,
     authorizer: Option<Rc<Authorizer>>,
     /// The settings of a topic without overrides.
-    usual: Rc<TopicSettings>,
+    default_settings: Rc<TopicSettings>,
     by_name: SharedMap<Rc<str>, Rc<TopicEntry>>,
     by_id: SharedMap<TopicId, Rc<TopicEntry>>,
 }
@@ -59,7 +59,7 @@ impl Catalog {
 
     /// Indexes a newer image, reusing this catalog's entries for unchanged topics.
     #[must_use]
-    pub fn follow(&self, image: Image, node: &Node) -> Catalog {
+    pub fn with_image(&self, image: Image, node: &Node) -> Catalog {
         Catalog::build(image, node, Some(self))
     }
 
@@ -92,7 +92,7 @@ impl Catalog {
             by_id.remove(&deleted.id);
         }
         let default_settings =
-            old.map_or_else(|| Rc::new(topic::stored(EMPTY, &broker).0), |old| old.usual.clone());
+            old.map_or_else(|| Rc::new(topic::stored(EMPTY, &broker).0), |old| old.default_settings.clone());
         for topic in image.topics_unlike(old.map(|old| &old.image)) {
             if by_id.get(&topic.id).is_none_or(|known| !Arc::ptr_eq(&known.topic, topic)) {
                 let entry = Rc::new(resolve(topic, &broker, &default_settings));
@@ -100,12 +100,12 @@ impl Catalog {
                 by_id.insert(topic.id, entry);
             }
         }
-        Catalog { image, broker, ignored, authorizer, usual: default_settings, by_name, by_id }
+        Catalog { image, broker, ignored, authorizer, default_settings, by_name, by_id }
     }
 
     /// The number of stored topic and broker settings that are no longer valid and are ignored.
     #[must_use]
-    pub fn ignored(&self) -> usize {
+    pub fn ignored_setting_count(&self) -> usize {
         self.ignored.len() + self.topics().map(|e| e.ignored).sum::<usize>()
     }
 
@@ -129,7 +129,7 @@ impl Catalog {
 
     /// The index and state of the internal topic partition that stores a group or transactional id. It uses Kafka's
     /// hash, which Kafka's tools rely on. Returns `None` if the topic does not exist yet.
-    pub(crate) fn keeper(&self, topic: &str, id: &str) -> Option<(i32, &Partition)> {
+    pub(crate) fn coordinator_partition(&self, topic: &str, id: &str) -> Option<(i32, &Partition)> {
         let partitions = &self.topic(topic)?.topic.partitions;
         let partition = partition_of(id, partitions.len() as i32);
         Some((partition, &partitions[partition as usize]))
@@ -154,7 +154,7 @@ impl Catalog {
 
     /// The topics that are new or changed compared with `other`, in no particular order. The result may include some
     /// unchanged topics, and includes all topics if `other` is `None`.
-    pub fn topics_unlike<'a>(
+    pub fn topics_changed_from<'a>(
         &'a self,
         other: Option<&'a Catalog>,
     ) -> impl Iterator<Item = &'a Rc<TopicEntry>> {
@@ -164,7 +164,7 @@ impl Catalog {
     /// Every partition with a replica on this broker. Journal recovery takes this list as input.
     pub fn hosted(&self, node: &Node) -> impl Iterator<Item = HostedPartition> {
         self.topics().flat_map(move |e| {
-            let held = e.topic.keyed().filter(|(_, partition)| node.holds(partition));
+            let held = e.topic.keyed().filter(|(_, partition)| node.has_replica(partition));
             held.map(move |(key, _)| hosted(node, e, key))
         })
     }

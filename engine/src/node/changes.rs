@@ -11,30 +11,30 @@ use super::catalog::Catalog;
 use super::control::ControlError;
 use super::core::Core;
 use crate::base::{CoreId, NodeId};
-use crate::controller::{ProducerIds, allocate_producer_ids, prune_elr, raise_level};
+use crate::controller::{ProducerIds, allocate_producer_ids, prune_elr, required_upgrade};
 use crate::io::Runtime;
 use crate::metadata::{Credentials, MetadataRecord};
-use crate::node::cluster::changed::{self, Cause};
-use crate::node::cluster::propose::NotMade;
-use crate::peer::Protocols;
+use crate::node::cluster::change_log::{self, ChangeCause};
+use crate::node::cluster::propose::ProposalError;
+use crate::peer::ProtocolVersions;
 
 /// The pause between attempts while the quorum elects a leader.
-const AGAIN_AFTER: Duration = Duration::from_millis(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 
 /// How long a change is retried, including its wait for earlier changes. A controller election takes one or two
 /// seconds.
-const TRIED_FOR: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A live broker tries to connect to every other broker at least once within this time.
-const DIALLED_WITHIN: Duration = Duration::from_millis(1500);
+const PEER_CONNECT_WAIT: Duration = Duration::from_millis(1500);
 
 /// The guarantee that a successful metadata change gives its caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Sure {
+enum ChangeGuarantee {
     /// Any records are committed. A decision to change nothing may be based on stale metadata.
-    OfChanges,
+    Committed,
     /// This broker's metadata reflects the decision, whether or not it produced records.
-    Always,
+    Confirmed,
 }
 
 /// Converts decided records to the form in which they are written to the metadata log.
@@ -49,12 +49,15 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// Fails if the records were not confirmed as committed. The result of `decide` is then discarded.
-    pub async fn change<T, F>(self: &Rc<Self>, decide: F) -> Result<T, ControlError>
+    pub async fn change_metadata<T, F>(self: &Rc<Self>, decide: F) -> Result<T, ControlError>
     where
         T: Send + 'static,
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
-        self.call(CoreId(0), move |core| async move { core.change_here(Cause::Asked, decide).await }).await
+        self.call(CoreId(0), move |core| async move {
+            core.change_metadata_on_core_0(ChangeCause::Requested, decide).await
+        })
+        .await
     }
 
     /// Like [`Core::change_metadata`], for callers that act on the resulting state. On success, either the active
@@ -62,44 +65,50 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// The errors of [`Core::change_metadata`], and [`ControlError::InDoubt`] if that confirmation is missing.
-    pub(super) async fn change_surely<T, F>(
+    pub(super) async fn change_metadata_confirmed<T, F>(
         self: &Rc<Self>,
-        cause: Cause,
+        cause: ChangeCause,
         decide: F,
     ) -> Result<T, ControlError>
     where
         T: Send + 'static,
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
-        self.call(CoreId(0), move |core| async move { core.change_as(Sure::Always, cause, decide).await })
-            .await
+        self.call(CoreId(0), move |core| async move {
+            core.run_metadata_change(ChangeGuarantee::Confirmed, cause, decide).await
+        })
+        .await
     }
 
-    pub(super) async fn change_here<T>(
+    pub(super) async fn change_metadata_on_core_0<T>(
         self: &Rc<Self>,
-        cause: Cause,
+        cause: ChangeCause,
         decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
     ) -> Result<T, ControlError> {
-        self.change_as(Sure::OfChanges, cause, decide).await
+        self.run_metadata_change(ChangeGuarantee::Committed, cause, decide).await
     }
 
-    async fn change_as<T>(
+    async fn run_metadata_change<T>(
         self: &Rc<Self>,
-        guarantee: Sure,
-        cause: Cause,
+        guarantee: ChangeGuarantee,
+        cause: ChangeCause,
         decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
     ) -> Result<T, ControlError> {
-        let deadline = self.patience(TRIED_FOR);
-        let _guard = self.control().turns.enter().await;
-        let connect_deadline = self.monotonic().after(DIALLED_WITHIN);
+        let deadline = self.change_deadline(CHANGE_TIMEOUT);
+        let _guard = self.control().change_lock.lock().await;
+        let connect_deadline = self.monotonic().after(PEER_CONNECT_WAIT);
         loop {
             let catalog = self.catalog();
             let (mut records, value) = decide(&catalog);
             normalize(&catalog, &mut records);
             let version_of = |node| {
-                if node == self.node.id { Some(Protocols::OURS.last) } else { self.peers.protocol_of(node) }
+                if node == self.node.id {
+                    Some(ProtocolVersions::SUPPORTED.last)
+                } else {
+                    self.peers.protocol_of(node)
+                }
             };
-            match raise_level(catalog.image(), &records, version_of) {
+            match required_upgrade(catalog.image(), &records, version_of) {
                 Ok(None) => {}
                 Ok(Some(raised)) => records.insert(0, raised),
                 // A broker that has just started may not have connected yet, so its version is unknown.
@@ -108,16 +117,20 @@ impl<R: Runtime> Core<R> {
                         && catalog.image().is_live(node)
                         && self.monotonic() < connect_deadline =>
                 {
-                    self.runtime.sleep(AGAIN_AFTER).await;
+                    self.runtime.sleep(RETRY_BACKOFF).await;
                     continue;
                 }
-                Err(node) => return Err(ControlError::Older(node)),
+                Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
             }
             let is_change = !records.is_empty();
-            if !is_change && guarantee == Sure::OfChanges {
+            if !is_change && guarantee == ChangeGuarantee::Committed {
                 // Only the active controller knows whether the decision was based on the latest metadata.
                 match self.propose(catalog.image().position(), records).await {
-                    Err(NotMade::Stale(newest)) if self.until_known(newest, deadline).await => continue,
+                    Err(ProposalError::Stale(newest))
+                        if self.wait_for_metadata_index(newest, deadline).await =>
+                    {
+                        continue;
+                    }
                     _ => return Ok(value),
                 }
             }
@@ -126,24 +139,26 @@ impl<R: Runtime> Core<R> {
             }
             let result = self.propose(catalog.image().position(), records.clone()).await;
             // Writes to an open file still succeed after the data directory is deleted.
-            if let Some(lost) = self.node.standing.lost().filter(|_| is_change) {
-                return Err(ControlError::Lost(lost.to_owned()));
+            if let Some(lost) = self.node.directory_status.lost_reason().filter(|_| is_change) {
+                return Err(ControlError::DirectoryLost(lost.to_owned()));
             }
             let can_retry = self.monotonic() < deadline;
             match result {
                 Ok(()) => {
-                    changed::tell(catalog.image(), &records, cause);
+                    change_log::log_partition_changes(catalog.image(), &records, cause);
                     return Ok(value);
                 }
-                Err(NotMade::Unheard) if guarantee == Sure::OfChanges => return Ok(value),
-                Err(NotMade::Unheard) => return Err(ControlError::InDoubt),
-                Err(NotMade::Stale(newest)) if can_retry => {
-                    self.until_known(newest, deadline).await;
+                Err(ProposalError::NotYetApplied) if guarantee == ChangeGuarantee::Committed => {
+                    return Ok(value);
                 }
-                Err(NotMade::NoLeader) if can_retry => self.runtime.sleep(AGAIN_AFTER).await,
-                Err(NotMade::Stale(_)) => return Err(ControlError::Overtaken),
-                Err(NotMade::NoLeader) => return Err(ControlError::NoLeader),
-                Err(NotMade::Failed(error)) => return Err(error),
+                Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
+                Err(ProposalError::Stale(newest)) if can_retry => {
+                    self.wait_for_metadata_index(newest, deadline).await;
+                }
+                Err(ProposalError::NoLeader) if can_retry => self.runtime.sleep(RETRY_BACKOFF).await,
+                Err(ProposalError::Stale(_)) => return Err(ControlError::Conflict),
+                Err(ProposalError::NoLeader) => return Err(ControlError::NoLeader),
+                Err(ProposalError::Failed(error)) => return Err(error),
             }
         }
     }
@@ -153,25 +168,25 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// The errors of [`Core::change_metadata`], and [`ControlError::InDoubt`] if the outcome is unknown.
-    pub async fn add_first_users(self: &Rc<Self>, users: Credentials) -> Result<(), ControlError> {
+    pub async fn add_bootstrap_users(self: &Rc<Self>, users: Credentials) -> Result<(), ControlError> {
         let decide = move |catalog: &Catalog| {
             let new =
                 users.clone().into_iter().filter(|(key, _)| !catalog.image().credentials().contains_key(key));
             (new.map(|(key, credential)| MetadataRecord::CredentialSet { key, credential }).collect(), ())
         };
-        self.change_surely(Cause::Asked, decide).await
+        self.change_metadata_confirmed(ChangeCause::Requested, decide).await
     }
 
     /// The voters of the metadata quorum, as known to this broker. Call it on core 0.
-    pub(crate) fn voting(&self) -> Vec<NodeId> {
-        self.control().voting()
+    pub(crate) fn voter_nodes(&self) -> Vec<NodeId> {
+        self.control().voter_nodes()
     }
 
     /// Allocates a producer id that is unique in the cluster.
     ///
     /// # Errors
     /// Fails if a new block of ids is needed and cannot be reserved in the metadata.
-    pub async fn producer_id(self: &Rc<Self>) -> Result<i64, ControlError> {
+    pub async fn allocate_producer_id(self: &Rc<Self>) -> Result<i64, ControlError> {
         self.call(CoreId(0), |core| async move {
             loop {
                 let ids = &core.control().producer_ids;
@@ -182,7 +197,7 @@ impl<R: Runtime> Core<R> {
                 }
                 let node = core.node.id;
                 let block = core
-                    .change_here(Cause::Asked, move |catalog| {
+                    .change_metadata_on_core_0(ChangeCause::Requested, move |catalog| {
                         match allocate_producer_ids(catalog.image(), node) {
                             Some((record, ids)) => (vec![record], Some(ids)),
                             None => (Vec::new(), None),

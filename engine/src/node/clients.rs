@@ -11,28 +11,28 @@ use crate::security::Meters;
 
 /// The authentication and quota state that all cores of a broker share.
 #[derive(Debug, Default)]
-pub struct Clients {
+pub struct ClientSecurity {
     /// Seeds the challenge sent to an unknown user, so that a login attempt does not reveal whether the user exists.
     pub secret: Uuid,
     /// Tracks client usage against quotas.
     pub meters: Meters,
     keys: Mutex<BTreeMap<usize, Arc<KeySet>>>,
     /// Counts tokens signed by an unknown key, which suggests that the issuer has rotated its keys.
-    pub keys_missed: AtomicU64,
+    pub unknown_key_count: AtomicU64,
 }
 
-impl Clients {
+impl ClientSecurity {
     /// Creates the state with no keys or usage. `secret` must be unpredictable.
     #[must_use]
-    pub fn new(secret: Uuid) -> Clients {
-        Clients { secret, ..Clients::default() }
+    pub fn new(secret: Uuid) -> ClientSecurity {
+        ClientSecurity { secret, ..ClientSecurity::default() }
     }
 
     /// Replaces the keys that verify tokens on a listener.
     ///
     /// # Panics
     /// Panics if the lock is poisoned, which cannot happen because no code panics while holding it.
-    pub fn trust(&self, listener: usize, keys: KeySet) {
+    pub fn set_token_keys(&self, listener: usize, keys: KeySet) {
         self.keys.lock().expect("the key lock is never poisoned").insert(listener, Arc::new(keys));
     }
 

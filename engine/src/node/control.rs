@@ -9,13 +9,13 @@ use uuid::Uuid;
 use crate::base::{Instant, NodeId, Signal, VoterId};
 use crate::io::Runtime;
 use crate::metadata::{AppendError, Position, ReplicaKey};
-use crate::node::cluster::hearing::Hearing;
 use crate::node::cluster::log_report::LogReports;
-use crate::node::cluster::news::SharedSnapshot;
+use crate::node::cluster::metadata_response::SharedSnapshot;
+use crate::node::cluster::raft_inbox::RaftInbox;
 use crate::node::cluster::rollback_evidence::RollbackEvidence;
-use crate::node::cluster::word::{Described, Verdict, Word};
-use crate::node::turns::alone::Alone;
-use crate::quorum::{Committed, ElectionGate, Member, Outcome, QuorumStatus, Voter};
+use crate::node::cluster::rpc_message::{ProposalResult, QuorumDescription, RpcMessage};
+use crate::node::turns::local_lock::LocalLock;
+use crate::quorum::{CommittedMetadata, ElectionGate, ProposalOutcome, QuorumMember, QuorumStatus, Voter};
 
 /// The reason that a metadata change failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum ControlError {
     ReadOnly,
     /// The data directory is lost. The reason has already been logged.
     #[error("metadata change failed: {0}")]
-    Lost(String),
+    DirectoryLost(String),
     /// There is no active controller, usually because a majority of the voters is unreachable.
     #[error(
         "metadata change failed: the metadata quorum has no leader; start a majority of the voters, or see `ringlog \
@@ -37,7 +37,7 @@ pub enum ControlError {
     NoLeader,
     /// Every attempt conflicted with a concurrent change.
     #[error("metadata change failed: every attempt conflicted with a concurrent change; try again")]
-    Overtaken,
+    Conflict,
     /// The active controller was lost while the change was in flight, so its outcome is unknown.
     #[error(
         "the outcome of the metadata change is unknown: the active controller changed or did not respond"
@@ -50,25 +50,25 @@ pub enum ControlError {
     TimedOut,
     /// The active controller failed to write the change, and has logged the cause.
     #[error("metadata change failed: the active controller, broker {}, could not write it; check its log", .0.0)]
-    Refused(NodeId),
+    ControllerWriteFailed(NodeId),
     /// The change needs a newer metadata version, which the given broker may not support.
     #[error("metadata change failed: it needs a newer metadata version, and broker {} is offline or too old to read it; start or upgrade that broker", .0.0)]
-    Older(NodeId),
+    UnsupportedByBroker(NodeId),
 }
 
 /// The response to a fetch of committed metadata.
 #[derive(Clone, PartialEq, Debug)]
-pub(in crate::node) struct News {
+pub(in crate::node) struct FetchedMetadata {
     /// The active controller, as known to the responding broker.
     pub(in crate::node) leader: Option<NodeId>,
     /// The voters, as known to the responding broker.
     pub(in crate::node) voters: Vec<NodeId>,
-    pub(in crate::node) committed: Committed,
+    pub(in crate::node) committed: CommittedMetadata,
 }
 
 /// The last metadata fetch that this broker received from an observer.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::node) struct Asked {
+pub(in crate::node) struct ObserverProgress {
     /// The observer has all entries up to this index.
     pub(in crate::node) end: u64,
     pub(in crate::node) at: Instant,
@@ -76,7 +76,7 @@ pub(in crate::node) struct Asked {
 
 /// A broker's latest report to the active controller on whether it can become a voter.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::node) struct Stands {
+pub(in crate::node) struct VoterCandidacy {
     /// The incarnation that sent the report.
     pub(in crate::node) incarnation: Uuid,
     /// Whether the broker's settings allow it to become a voter.
@@ -88,112 +88,112 @@ pub(in crate::node) struct Stands {
 
 /// A slot for the response to one request to another broker.
 #[derive(Default)]
-pub(in crate::node) struct Answered {
-    pub(in crate::node) word: RefCell<Option<Word>>,
-    pub(in crate::node) came: Signal,
+pub(in crate::node) struct PendingResponse {
+    pub(in crate::node) message: RefCell<Option<RpcMessage>>,
+    pub(in crate::node) received: Signal,
 }
 
 /// This broker's quorum voter or observer, and the operations that wait for it. It lives on core 0.
-pub struct Control<R: Runtime> {
-    member: RefCell<Option<Member<R::Disk>>>,
+pub struct QuorumControl<R: Runtime> {
+    member: RefCell<Option<QuorumMember<R::Disk>>>,
     /// The voter set. It is empty while this broker is an observer.
     voters: RefCell<Vec<ReplicaKey>>,
     /// The voter id that each broker used in Raft messages. It covers voters that the local log does not list yet.
-    heard: RefCell<BTreeMap<NodeId, VoterId>>,
-    free: Signal,
+    voter_ids_seen: RefCell<BTreeMap<NodeId, VoterId>>,
+    member_released: Signal,
     /// The voter's status after its last step, or `None` on an observer.
     status: RefCell<Option<QuorumStatus>>,
     /// On an observer: the active controller, according to the last fetch response.
-    pub(super) led_by: Cell<Option<NodeId>>,
-    pub(super) told_voters: RefCell<Vec<NodeId>>,
+    pub(super) reported_leader: Cell<Option<NodeId>>,
+    pub(super) reported_voters: RefCell<Vec<NodeId>>,
     /// The id of the last metadata fetch, and its response once received.
-    pub(super) told: RefCell<(u64, Option<News>)>,
+    pub(super) pending_fetch: RefCell<(u64, Option<FetchedMetadata>)>,
     /// The observers that fetch from this broker.
-    pub(super) observers: RefCell<BTreeMap<NodeId, Asked>>,
+    pub(super) observers: RefCell<BTreeMap<NodeId, ObserverProgress>>,
     /// The snapshot for observers that lag beyond the retained entries.
     pub(super) snapshot: SharedSnapshot,
     /// The voter candidacy that each broker last reported to this broker as the active controller.
-    pub(super) standing: RefCell<BTreeMap<NodeId, Stands>>,
+    pub(super) candidacies: RefCell<BTreeMap<NodeId, VoterCandidacy>>,
     pub(super) producer_ids: Cell<(i64, i64)>,
     /// Serializes the metadata changes that this broker decides.
-    pub(super) turns: Alone,
+    pub(super) change_lock: LocalLock,
     /// Client requests queue here before `change_lock`, and leave the queue when they time out.
-    pub(super) request_turns: Alone,
+    pub(super) client_change_lock: LocalLock,
     /// The metadata index that every core of this broker has applied.
-    pub(super) known: Cell<u64>,
+    pub(super) applied_index: Cell<u64>,
     /// Notified when the quorum state changes, metadata is applied or a response arrives.
-    pub(super) news: Signal,
+    pub(super) changed: Signal,
     /// This voter's pending proposals, by log position.
-    pub(super) planned: RefCell<BTreeMap<Position, Option<Outcome>>>,
+    pub(super) local_proposals: RefCell<BTreeMap<Position, Option<ProposalOutcome>>>,
     /// Proposals forwarded to the active controller, by request id.
-    pub(super) asked: RefCell<BTreeMap<u64, Option<Verdict>>>,
+    pub(super) forwarded_proposals: RefCell<BTreeMap<u64, Option<ProposalResult>>>,
     /// Pending `DescribeQuorum` requests to the active controller, by request id.
-    pub(super) described: RefCell<BTreeMap<u64, Option<Described>>>,
+    pub(super) pending_describes: RefCell<BTreeMap<u64, Option<QuorumDescription>>>,
     /// Pending queries for the log ends of other brokers' replicas, by request id.
     pub(super) log_reports: RefCell<BTreeMap<u64, Option<LogReports>>>,
     /// Pending transaction requests to other brokers, by request id.
-    pub(super) asked_about_transactions: RefCell<BTreeMap<u64, Rc<Answered>>>,
+    pub(super) pending_txn_requests: RefCell<BTreeMap<u64, Rc<PendingResponse>>>,
     /// The id of the last request to another broker. `start_peers` sets the initial value.
-    pub(super) questions: Cell<u64>,
+    pub(super) last_request_id: Cell<u64>,
     /// Restricts elections until this broker has registered.
     pub(super) election_gate: RefCell<ElectionGate>,
     pub(super) rollback: RollbackEvidence,
     /// Raft messages that the voter has not processed yet.
-    pub(super) hearing: Hearing,
+    pub(super) raft_inbox: RaftInbox,
     /// When each broker last reported a failed disk, and the incarnation that did.
-    pub(super) ailing: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
+    pub(super) failed_disks: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
     /// When each broker last reported a full disk.
     pub(super) full_disks: RefCell<BTreeMap<NodeId, Instant>>,
     /// A broker whose proposal was stale. It may retry before this broker makes its next change.
-    pub(super) owed: Cell<Option<NodeId>>,
+    pub(super) priority_proposer: Cell<Option<NodeId>>,
     /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
-    pub(super) behind: Cell<Option<Instant>>,
+    pub(super) stalled_since: Cell<Option<Instant>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
-    pub(super) leaves: Cell<bool>,
+    pub(super) is_shutting_down: Cell<bool>,
 }
 
-impl<R: Runtime> Control<R> {
+impl<R: Runtime> QuorumControl<R> {
     /// Creates the state around an opened voter or observer.
     #[must_use]
-    pub fn new(member: Member<R::Disk>) -> Control<R> {
-        let control = Control {
+    pub fn new(member: QuorumMember<R::Disk>) -> QuorumControl<R> {
+        let control = QuorumControl {
             status: RefCell::default(),
             voters: RefCell::default(),
-            heard: RefCell::default(),
-            standing: RefCell::default(),
-            led_by: Cell::new(None),
-            told_voters: RefCell::default(),
-            told: RefCell::default(),
+            voter_ids_seen: RefCell::default(),
+            candidacies: RefCell::default(),
+            reported_leader: Cell::new(None),
+            reported_voters: RefCell::default(),
+            pending_fetch: RefCell::default(),
             observers: RefCell::default(),
             snapshot: SharedSnapshot::default(),
-            known: Cell::new(member.certain().position().index),
+            applied_index: Cell::new(member.durable_image().position().index),
             member: RefCell::default(),
-            free: Signal::new(),
+            member_released: Signal::new(),
             producer_ids: Cell::new((0, 0)),
-            turns: Alone::default(),
-            request_turns: Alone::default(),
-            news: Signal::new(),
-            planned: RefCell::default(),
-            asked: RefCell::default(),
-            described: RefCell::default(),
+            change_lock: LocalLock::default(),
+            client_change_lock: LocalLock::default(),
+            changed: Signal::new(),
+            local_proposals: RefCell::default(),
+            forwarded_proposals: RefCell::default(),
+            pending_describes: RefCell::default(),
             log_reports: RefCell::default(),
-            asked_about_transactions: RefCell::default(),
-            questions: Cell::new(0),
+            pending_txn_requests: RefCell::default(),
+            last_request_id: Cell::new(0),
             election_gate: RefCell::default(),
             rollback: RollbackEvidence::default(),
-            hearing: Hearing::default(),
-            ailing: RefCell::default(),
+            raft_inbox: RaftInbox::default(),
+            failed_disks: RefCell::default(),
             full_disks: RefCell::default(),
-            owed: Cell::new(None),
-            behind: Cell::new(None),
-            leaves: Cell::new(false),
+            priority_proposer: Cell::new(None),
+            stalled_since: Cell::new(None),
+            is_shutting_down: Cell::new(false),
         };
-        control.give(member);
+        control.put_member(member);
         control
     }
 
     /// Whether this broker is a voter now.
-    pub(super) fn votes(&self) -> bool {
+    pub(super) fn is_voter(&self) -> bool {
         self.status.borrow().is_some()
     }
 
@@ -204,14 +204,14 @@ impl<R: Runtime> Control<R> {
     }
 
     /// The broker ids of the voters, as known to this broker.
-    pub(super) fn voting(&self) -> Vec<NodeId> {
-        match self.votes() {
+    pub(super) fn voter_nodes(&self) -> Vec<NodeId> {
+        match self.is_voter() {
             true => {
                 // After a disk replacement, a broker is briefly listed with both directory ids.
                 let nodes: BTreeSet<NodeId> = self.voters.borrow().iter().map(|key| key.node).collect();
                 nodes.into_iter().collect()
             }
-            false => self.told_voters.borrow().clone(),
+            false => self.reported_voters.borrow().clone(),
         }
     }
 
@@ -219,25 +219,27 @@ impl<R: Runtime> Control<R> {
     pub(super) fn leader(&self) -> Option<NodeId> {
         match &*self.status.borrow() {
             Some(status) => status.leader.and_then(|leader| self.node_of(leader)),
-            None => self.led_by.get(),
+            None => self.reported_leader.get(),
         }
     }
 
     /// Maps a voter id to its broker id.
     pub(super) fn node_of(&self, voter: VoterId) -> Option<NodeId> {
         let known = self.voters.borrow().iter().find(|key| key.voter() == voter).map(|key| key.node);
-        known.or_else(|| self.heard.borrow().iter().find(|(_, id)| **id == voter).map(|(node, _)| *node))
+        known.or_else(|| {
+            self.voter_ids_seen.borrow().iter().find(|(_, id)| **id == voter).map(|(node, _)| *node)
+        })
     }
 
     /// Records the voter id that a broker uses in its Raft messages.
-    pub(super) fn note_heard(&self, node: NodeId, voter: VoterId) {
-        self.heard.borrow_mut().insert(node, voter);
+    pub(super) fn record_voter_id(&self, node: NodeId, voter: VoterId) {
+        self.voter_ids_seen.borrow_mut().insert(node, voter);
     }
 
     /// Reads the voter or observer, after waiting until no other task holds it.
-    pub(super) async fn look<T>(&self, read: impl FnOnce(&Member<R::Disk>) -> T) -> T {
+    pub(super) async fn with_member<T>(&self, read: impl FnOnce(&QuorumMember<R::Disk>) -> T) -> T {
         loop {
-            let wait = self.free.wait();
+            let wait = self.member_released.wait();
             if let Some(member) = &*self.member.borrow() {
                 return read(member);
             }
@@ -245,9 +247,9 @@ impl<R: Runtime> Control<R> {
         }
     }
 
-    pub(super) async fn take(&self) -> Member<R::Disk> {
+    pub(super) async fn take_member(&self) -> QuorumMember<R::Disk> {
         loop {
-            let wait = self.free.wait();
+            let wait = self.member_released.wait();
             if let Some(member) = self.member.borrow_mut().take() {
                 return member;
             }
@@ -256,23 +258,23 @@ impl<R: Runtime> Control<R> {
     }
 
     /// Passes the outcomes of the voter's proposals to the tasks that wait for them.
-    pub(super) fn note_outcomes(&self, voter: &mut Voter<R::Disk>) {
+    pub(super) fn record_outcomes(&self, voter: &mut Voter<R::Disk>) {
         for (position, outcome) in voter.take_outcomes() {
-            if let Some(slot) = self.planned.borrow_mut().get_mut(&position) {
+            if let Some(slot) = self.local_proposals.borrow_mut().get_mut(&position) {
                 *slot = Some(outcome);
             }
         }
     }
 
-    pub(super) fn give(&self, member: Member<R::Disk>) {
+    pub(super) fn put_member(&self, member: QuorumMember<R::Disk>) {
         let (status, voters) = match &member {
-            Member::Voter(voter) => (Some(voter.status()), voter.voters().to_vec()),
-            Member::Observer(_) => (None, Vec::new()),
+            QuorumMember::Voter(voter) => (Some(voter.status()), voter.voters().to_vec()),
+            QuorumMember::Observer(_) => (None, Vec::new()),
         };
         self.status.replace(status);
         self.voters.replace(voters);
         self.member.replace(Some(member));
-        self.free.notify();
-        self.news.notify();
+        self.member_released.notify();
+        self.changed.notify();
     }
 }

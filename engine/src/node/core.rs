@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::catalog::{Catalog, TopicEntry, hosted};
-use super::control::Control;
+use super::control::QuorumControl;
 use super::process::Node;
 use crate::base::{Bug, CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal, planted};
 use crate::config::TopicSettings;
@@ -15,25 +15,25 @@ use crate::fetch::{SessionCache, SessionLimits};
 use crate::io::{Disk, READERS_SHARE, Runtime};
 use crate::metadata::{Image, Partition};
 use crate::node::connection::buffers::Buffers;
-use crate::node::connection::client::Moving;
+use crate::node::connection::client::MigratingConnection;
 use crate::node::connection::leases::LeaseBudget;
-use crate::node::connection::piece::Piece;
-use crate::node::coordinators::host::Hosts;
+use crate::node::connection::piece::RecordBytes;
+use crate::node::coordinators::host::CoordinatorHosts;
 use crate::node::limits::FETCH_SESSION_BYTES_MAX;
-use crate::node::mailbox::mail::Mailbox;
+use crate::node::mailbox::message::Mailbox;
 use crate::node::measure::counters::Counters;
 use crate::node::measure::stages::StageClocks;
-use crate::node::moves::wanted::Moves;
-use crate::node::peers::post::Peers;
+use crate::node::moves::state::Moves;
+use crate::node::peers::queues::Peers;
 use crate::node::purgatory::delayed::Purgatory;
-use crate::node::purgatory::fetches::DelayedFetches;
-use crate::node::purgatory::produce::{Acknowledgements, Waiting};
-use crate::node::reads::want::Loans;
-use crate::node::replicas::state::Replicas;
-use crate::node::start::given::{Apply, Given};
+use crate::node::purgatory::fetch_signals::DelayedFetches;
+use crate::node::purgatory::produce::{Acknowledgements, UnackedProduce};
+use crate::node::reads::types::Loans;
+use crate::node::replicas::state::ReplicationState;
+use crate::node::start::core_args::{ApplySettings, CoreArgs};
 use crate::node::start::setup::Setup;
-use crate::node::turns::alone::Alone;
-use crate::node::turns::places::Aside;
+use crate::node::turns::local_lock::LocalLock;
+use crate::node::turns::offload::OffloadLimiter;
 use crate::record::Inspector;
 use crate::security::Audit;
 use crate::shard::Shard;
@@ -56,17 +56,17 @@ pub struct Core<R: Runtime> {
     /// Latency histograms for the stages of a request.
     pub clocks: Rc<StageClocks>,
     /// Buffers for client connections.
-    pub buffers: Rc<Buffers<Piece<R>>>,
+    pub buffers: Rc<Buffers<RecordBytes<R>>>,
     /// The budget for log memory that unsent responses reference.
     pub leases: Rc<LeaseBudget>,
     /// The budget for records copied into unsent responses.
-    pub copies: Rc<LeaseBudget>,
+    pub copy_budget: Rc<LeaseBudget>,
     /// Outgoing messages to the other cores.
     pub mailbox: Mailbox<Core<R>>,
     /// Connections and message queues to and from other brokers.
     pub peers: Peers,
     /// Operations that wait for the high watermark of a local partition.
-    pub(crate) purgatory: RefCell<Purgatory<Waiting<R>>>,
+    pub(crate) purgatory: RefCell<Purgatory<UnackedProduce<R>>>,
     /// Pending acknowledgements to producers.
     pub acks: Acknowledgements<R>,
     /// Fetch requests that wait for data.
@@ -76,28 +76,28 @@ pub struct Core<R: Runtime> {
     /// Incremental fetch sessions that were opened on this core.
     pub fetch_sessions: RefCell<SessionCache>,
     /// Coordinators of consumer groups.
-    pub(crate) groups: Hosts<group::Coordinator>,
+    pub(crate) groups: CoordinatorHosts<group::Coordinator>,
     /// Coordinators of transactions.
-    pub(crate) transactions: Hosts<txn::Coordinator>,
+    pub(crate) transactions: CoordinatorHosts<txn::TxnCoordinator>,
     /// Validates produced batches.
     pub inspector: RefCell<Inspector>,
     /// Limits how much slow work this core offloads to worker threads at a time.
-    pub aside: Aside,
+    pub offload: OffloadLimiter,
     /// Serializes requests that need a lot of memory.
-    pub large_requests: Alone,
+    pub large_requests: LocalLock,
     /// Replication state of this core's partitions.
-    pub replicas: Replicas,
+    pub replicas: ReplicationState,
     /// Pending partition moves and replica removals.
     pub(crate) moves: Moves,
     /// The metadata quorum state. Only core 0 has it.
-    pub control: Option<Control<R>>,
+    pub control: Option<QuorumControl<R>>,
     catalog: RefCell<Rc<Catalog>>,
-    apply: Apply,
+    apply_settings: ApplySettings,
     /// Starts serving a connection that migrated from another core.
-    landing: OnceCell<Box<dyn Fn(Moving<R>)>>,
+    migration_handler: OnceCell<Box<dyn Fn(MigratingConnection<R>)>>,
     stopping: Cell<bool>,
     /// Notified after this core has applied a newer metadata image.
-    pub(super) followed: Signal,
+    pub(super) metadata_applied: Signal,
     /// Limits log lines that can repeat without bound.
     pub log_limiter: LogRateLimiter,
     /// The audit log of changes and denied operations.
@@ -106,8 +106,13 @@ pub struct Core<R: Runtime> {
 
 impl<R: Runtime> Core<R> {
     /// Creates a core from an open shard that already hosts its partitions of `catalog`.
-    pub(crate) fn new(setup: &Setup, args: Given<R>, catalog: Catalog, shard: Shard<R::Disk>) -> Rc<Core<R>> {
-        let Given { runtime, disk, id, node, image: _, control, apply } = args;
+    pub(crate) fn new(
+        setup: &Setup,
+        args: CoreArgs<R>,
+        catalog: Catalog,
+        shard: Shard<R::Disk>,
+    ) -> Rc<Core<R>> {
+        let CoreArgs { runtime, disk, id, node, image: _, control, apply } = args;
         let (sizes, tight) = (&setup.sizes, &setup.tight_cores);
         apply(catalog.broker());
         Rc::new(Core {
@@ -116,10 +121,10 @@ impl<R: Runtime> Core<R> {
             shard,
             counters: Rc::default(),
             clocks: Rc::default(),
-            buffers: Rc::new(Buffers::new(sizes.receive_bytes).with_giants(sizes.requests_bytes_max)),
+            buffers: Rc::new(Buffers::new(sizes.receive_bytes).with_huge_limit(sizes.requests_bytes_max)),
             leases: LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone()),
             disk,
-            copies: LeaseBudget::new(sizes.copy_bytes, tight.clone()),
+            copy_budget: LeaseBudget::new(sizes.copy_bytes, tight.clone()),
             mailbox: Mailbox::new(id, node.cores),
             peers: Peers::default(),
             purgatory: RefCell::default(),
@@ -127,19 +132,19 @@ impl<R: Runtime> Core<R> {
             fetches: DelayedFetches::default(),
             loans: Loans::default(),
             fetch_sessions: RefCell::new(SessionCache::new(session_limits(&node, id))),
-            groups: Hosts::default(),
-            transactions: Hosts::default(),
+            groups: CoordinatorHosts::default(),
+            transactions: CoordinatorHosts::default(),
             inspector: RefCell::default(),
-            aside: Aside::default(),
-            large_requests: Alone::default(),
-            replicas: Replicas::default(),
+            offload: OffloadLimiter::default(),
+            large_requests: LocalLock::default(),
+            replicas: ReplicationState::default(),
             moves: Moves::default(),
             control,
             catalog: RefCell::new(Rc::new(catalog)),
-            apply,
-            landing: OnceCell::new(),
+            apply_settings: apply,
+            migration_handler: OnceCell::new(),
             stopping: Cell::new(false),
-            followed: Signal::new(),
+            metadata_applied: Signal::new(),
             log_limiter: LogRateLimiter::default(),
             audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             node,
@@ -150,13 +155,16 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Panics
     /// Panics if a handler is already set.
-    pub fn land_with(&self, handler: impl Fn(Moving<R>) + 'static) {
-        assert!(self.landing.set(Box::new(handler)).is_ok(), "the migration handler is already set");
+    pub fn set_migration_handler(&self, handler: impl Fn(MigratingConnection<R>) + 'static) {
+        assert!(
+            self.migration_handler.set(Box::new(handler)).is_ok(),
+            "the migration handler is already set"
+        );
     }
 
     /// Accepts a client connection that migrated from another core.
-    pub fn land(&self, moving: Moving<R>) {
-        self.landing.get().expect("the migration handler is set before messages arrive")(moving);
+    pub fn accept_migrated(&self, moving: MigratingConnection<R>) {
+        self.migration_handler.get().expect("the migration handler is set before messages arrive")(moving);
     }
 
     /// Asserts the core's invariants. The simulator calls it after every step.
@@ -181,12 +189,12 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Ends a unit of work, and yields to other tasks if the time slice is used up.
-    pub async fn fair(&self, work: R::Work) {
+    pub async fn end_work(&self, work: R::Work) {
         self.runtime.end_work(work).await;
     }
 
     /// Waits for `event`, but not longer than `limit`.
-    pub async fn within(&self, limit: Duration, event: impl Future<Output = ()>) {
+    pub async fn wait_at_most(&self, limit: Duration, event: impl Future<Output = ()>) {
         self.runtime.limited(limit, event).await;
     }
 
@@ -213,25 +221,25 @@ impl<R: Runtime> Core<R> {
     pub fn stop_waiting(&self) {
         self.stopping.set(true);
         self.fetches.wake_all();
-        self.groups.end();
-        self.transactions.end();
+        self.groups.stop_all();
+        self.transactions.stop_all();
     }
 
     /// Applies a newer metadata image. It creates new local partitions, updates settings and roles, drops partitions
     /// that moved to another core, and removes deleted ones. Their disk space is reclaimed in the background.
-    pub fn follow(self: &Rc<Self>, image: Image) {
+    pub fn apply_image(self: &Rc<Self>, image: Image) {
         let old = self.catalog();
         if image.position() <= old.image().position() && old.image().cluster().is_some() {
             return;
         }
         let sessions_changed = !old.image().sessions().eq(image.sessions());
-        let new = Rc::new(old.follow(image, &self.node));
+        let new = Rc::new(old.with_image(image, &self.node));
         if new.broker() != old.broker() {
-            (self.apply)(new.broker());
+            (self.apply_settings)(new.broker());
         }
-        for entry in old.topics_unlike(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
-            self.forget_topic(&entry.topic.name);
-            entry.topic.keyed().for_each(|(key, _)| self.shard.forget_left(key));
+        for entry in old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
+            self.delete_topic_offsets(&entry.topic.name);
+            entry.topic.keyed().for_each(|(key, _)| self.shard.forget_moved(key));
             for key in self.own_partitions(entry) {
                 let (core, topic) = (self.clone(), entry.topic.name.clone());
                 self.runtime.spawn(async move {
@@ -241,9 +249,9 @@ impl<R: Runtime> Core<R> {
                 });
             }
         }
-        for entry in new.topics_unlike((!sessions_changed).then_some(&old)) {
+        for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {
             match old.topic_by_id(entry.topic.id) {
-                None => self.own_partitions(entry).for_each(|key| self.host(entry, key)),
+                None => self.own_partitions(entry).for_each(|key| self.host_partition(entry, key)),
                 Some(before) if Rc::ptr_eq(before, entry) && !sessions_changed => continue,
                 Some(before) if Rc::ptr_eq(before, entry) => {}
                 Some(before) => {
@@ -257,17 +265,17 @@ impl<R: Runtime> Core<R> {
                             .topic
                             .partitions
                             .get(key.index as usize)
-                            .is_some_and(|state| self.node.holds(state))
+                            .is_some_and(|state| self.node.has_replica(state))
                     };
                     let removed = self.own_partitions(before).filter(|&key| !holds(entry, key));
-                    removed.for_each(|key| self.let_go(key));
+                    removed.for_each(|key| self.start_replica_removal(key));
                     let moved = |key: &PartitionKey| holds(entry, *key) && !owns(entry, *key);
                     for key in self.own_partitions(before).filter(moved) {
                         // The planted bug spares core 0, whose metadata changes would otherwise never finish.
                         if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
                             return;
                         }
-                        if !self.shard.leave(key) {
+                        if !self.shard.complete_move_out(key) {
                             // The move was committed, but the task that proposed it never learned the outcome.
                             let partition = &entry.topic.partitions[key.index as usize];
                             self.move_partition(key, self.node.core_of(partition));
@@ -275,25 +283,25 @@ impl<R: Runtime> Core<R> {
                     }
                     for key in self.own_partitions(entry) {
                         if key.index >= old_partition_count || !holds(before, key) {
-                            self.host(entry, key);
+                            self.host_partition(entry, key);
                         } else if before.settings != entry.settings || !owns(before, key) {
                             self.shard.update(key, TopicSettings::clone(&entry.settings));
                         }
                     }
                 }
             }
-            self.own_partitions(entry).for_each(|key| self.take_role(new.image(), entry, key));
+            self.own_partitions(entry).for_each(|key| self.apply_replica_role(new.image(), entry, key));
         }
-        self.count_partitions(&old, &new);
+        self.update_partition_counts(&old, &new);
         self.catalog.replace(new);
-        self.host_coordinators();
-        self.followed.notify();
+        self.reconcile_coordinators();
+        self.metadata_applied.notify();
     }
 
     /// Creates a local replica. If an earlier replica of the partition is still being removed, the removal task creates
     /// the new one when it has finished.
-    pub(super) fn host(&self, entry: &TopicEntry, key: PartitionKey) {
-        if !self.is_leaving(key) {
+    pub(super) fn host_partition(&self, entry: &TopicEntry, key: PartitionKey) {
+        if !self.is_being_removed(key) {
             self.shard.create(hosted(&self.node, entry, key));
         }
     }
@@ -302,7 +310,7 @@ impl<R: Runtime> Core<R> {
         &'a self,
         entry: &'a TopicEntry,
     ) -> impl Iterator<Item = PartitionKey> + 'a {
-        let is_local = |p: &Partition| self.node.holds(p) && self.node.core_of(p) == self.id;
+        let is_local = |p: &Partition| self.node.has_replica(p) && self.node.core_of(p) == self.id;
         entry.topic.keyed().filter(move |(_, p)| is_local(p)).map(|(key, _)| key)
     }
 }

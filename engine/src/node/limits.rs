@@ -1,7 +1,7 @@
 //! Fixed limits that are not configurable.
 
 /// The most in-flight requests per connection. At the limit, the broker stops reading from the connection.
-pub const SLOTS_MAX: usize = 256;
+pub const IN_FLIGHT_REQUESTS_MAX: usize = 256;
 
 /// The most unsent response bytes per connection. Above the limit, the broker stops reading from the connection.
 pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
@@ -15,31 +15,31 @@ pub const SMALL_REQUEST_BYTES_MAX: usize = 1024 * 1024;
 pub const ITEMS_PER_REQUEST_MAX: usize = 200_000;
 
 /// The number of request items processed before yielding to other tasks.
-pub const ITEMS_AT_ONCE: u32 = 256;
+pub const ITEMS_PER_YIELD: u32 = 256;
 
 /// The most bytes of group data in one response, not counting the group that crosses the limit. Later groups get
 /// COORDINATOR_NOT_AVAILABLE, which makes clients retry them.
-pub const GROUPS_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub const GROUPS_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The most producers described in one response. The partition that crosses the limit is the last one described.
-pub const PRODUCERS_PER_ANSWER_MAX: usize = 20_000;
+pub const PRODUCERS_PER_RESPONSE_MAX: usize = 20_000;
 
 /// The largest partition count for which a fetch's allocations are reused by the connection's next fetch.
-pub const FETCH_KEPT_MAX: usize = 1024;
+pub const FETCH_REUSED_PARTITIONS_MAX: usize = 1024;
 
 /// The memory limit for one core's fetch sessions. At the limit, older sessions are evicted according to KIP-227, or
 /// the client fetches without a session.
 pub const FETCH_SESSION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The most unacknowledged batch bytes in flight to another core. At the limit, producer connections wait.
-pub const MAIL_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub const CROSS_CORE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The most bytes of uncommitted records per coordinator. Above the limit, requests that would write more get
 /// COORDINATOR_NOT_AVAILABLE.
 pub const COORDINATOR_APPENDS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The most partitions that a delayed fetch watches for appends. A larger fetch is polled at short intervals.
-pub const WATCHED_MAX: usize = 4096;
+pub const WATCHED_PARTITIONS_MAX: usize = 4096;
 
 /// The most topics created or deleted in one metadata change.
 pub const TOPICS_PER_REQUEST_MAX: usize = 1000;
@@ -51,7 +51,7 @@ pub const GROUP_SERIES_MAX: usize = 5000;
 pub const GROUP_SERIES_BYTES_MAX: usize = 1024 * 1024;
 
 /// The most partitions of one core that are queried for consumer lag at a time.
-pub const LAG_ASKED_MAX: usize = 256;
+pub const LAG_QUERY_PARTITIONS_MAX: usize = 256;
 
 /// The most partitions per scrape for which the timestamp of the first unconsumed record is read from disk. Later
 /// scrapes cover the remaining partitions.

@@ -8,9 +8,9 @@ use uuid::Uuid;
 use crate::base::{CoreId, NodeId};
 use crate::config::{BrokerSettings, Listener};
 use crate::metadata::{Image, Partition, ProgressFile, ReplicaKey, StartHistory};
-use crate::node::clients::Clients;
+use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
-use crate::node::standing::Standing;
+use crate::node::directory_status::DirectoryStatus;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
 /// `is_diverged` and `directory_status` change at run time.
@@ -47,9 +47,9 @@ pub struct Node {
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
     /// Authentication and quota state.
-    pub clients: Arc<Clients>,
+    pub clients: Arc<ClientSecurity>,
     /// Whether the data directory is still present and writable.
-    pub standing: Arc<Standing>,
+    pub directory_status: Arc<DirectoryStatus>,
 }
 
 impl Node {
@@ -73,7 +73,7 @@ impl Node {
 
     /// Whether this broker is assigned a replica of the partition.
     #[must_use]
-    pub fn holds(&self, partition: &Partition) -> bool {
+    pub fn has_replica(&self, partition: &Partition) -> bool {
         partition.replicas.contains(&self.id)
     }
 

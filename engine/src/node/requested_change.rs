@@ -15,7 +15,7 @@ use super::core::Core;
 use crate::base::{CoreId, Instant, Signal};
 use crate::io::Runtime;
 use crate::metadata::{MetadataRecord, Position};
-use crate::node::cluster::changed::Cause;
+use crate::node::cluster::change_log::ChangeCause;
 
 /// The pause between attempts, in which other changes get their turn.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -53,7 +53,7 @@ struct Proposal<T> {
 impl<R: Runtime> Core<R> {
     /// Like [`Core::change_metadata`], but retries across controller elections until `timeout`. A sole voter ignores
     /// the timeout and waits for its disk.
-    pub(crate) async fn change_within<T, F>(
+    pub(crate) async fn change_metadata_within<T, F>(
         self: &Rc<Self>,
         timeout: ChangeTimeout,
         decide: F,
@@ -63,7 +63,7 @@ impl<R: Runtime> Core<R> {
         F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
     {
         let change = move |core: Rc<Self>, deadline: Instant| async move {
-            retry(&core, Cause::Asked, deadline, decide).await
+            retry(&core, ChangeCause::Requested, deadline, decide).await
         };
         self.call(CoreId(0), move |core| run_within(core, timeout, change)).await
     }
@@ -78,7 +78,7 @@ pub(super) async fn run_within<R: Runtime, T: 'static, F>(
 where
     F: Future<Output = Result<T, ControlError>> + 'static,
 {
-    let deadline = core.patience(timeout.0);
+    let deadline = core.change_deadline(timeout.0);
     let outcome = Rc::new((RefCell::new(None), Signal::new()));
     let finished = outcome.1.wait();
     let (change, shared) = (change(core.clone(), deadline), outcome.clone());
@@ -88,14 +88,14 @@ where
         shared.0.replace(Some(result));
         shared.1.notify();
     });
-    core.within(deadline.since(core.monotonic()), finished).await;
+    core.wait_at_most(deadline.since(core.monotonic()), finished).await;
     outcome.0.take().unwrap_or(Err(ControlError::TimedOut))
 }
 
 /// Proposes a change until it is committed or `deadline` has passed.
 pub(super) async fn retry<R: Runtime, T>(
     core: &Rc<Core<R>>,
-    cause: Cause,
+    cause: ChangeCause,
     deadline: Instant,
     decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
 ) -> Result<T, ControlError> {
@@ -105,7 +105,7 @@ pub(super) async fn retry<R: Runtime, T>(
         if let Some(proposal) = in_doubt.take_if(|proposal| proposal.base != known)
             && is_committed(core, &proposal).await?
         {
-            core.until_known(known.index, deadline).await;
+            core.wait_for_metadata_index(known.index, deadline).await;
             return Ok(proposal.response);
         }
         let decided = RefCell::new(None);
@@ -125,14 +125,14 @@ pub(super) async fn retry<R: Runtime, T>(
             };
             (records, ())
         };
-        let turn = core.control().request_turns.enter();
+        let turn = core.control().client_change_lock.lock();
         let Some(turn) = core.runtime.limited(deadline.since(core.monotonic()), turn).await else { break };
-        let result = core.change_here(cause, propose).await;
+        let result = core.change_metadata_on_core_0(cause, propose).await;
         drop(turn);
         match (result, decided.into_inner()) {
             (Ok(()), Some(proposal)) => return Ok(proposal.response),
             (Err(ControlError::InDoubt), Some(proposal)) => in_doubt = Some(proposal),
-            (Ok(()) | Err(ControlError::InDoubt | ControlError::NoLeader | ControlError::Overtaken), _) => {}
+            (Ok(()) | Err(ControlError::InDoubt | ControlError::NoLeader | ControlError::Conflict), _) => {}
             (Err(error), _) => return Err(error),
         }
         core.runtime.sleep(RETRY_BACKOFF).await;
@@ -143,7 +143,7 @@ pub(super) async fn retry<R: Runtime, T>(
 /// Whether the committed entry after the proposal's base holds its records. Fails if a snapshot has replaced that
 /// entry.
 async fn is_committed<R: Runtime, T>(core: &Core<R>, proposal: &Proposal<T>) -> Result<bool, ControlError> {
-    let entries = core.control().look(|member| member.behind(proposal.base)).await;
+    let entries = core.control().with_member(|member| member.committed_after(proposal.base)).await;
     let entry = entries.and_then(|entries| entries.first()?.decode().ok()).ok_or(ControlError::InDoubt)?;
     // A record that raises the metadata version may precede them.
     Ok(entry.records.ends_with(&proposal.records))

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::core::Core;
 use crate::base::CoreId;
 use crate::io::Runtime;
-use crate::node::mailbox::mail::Mail;
+use crate::node::mailbox::message::CoreMessage;
 
 /// The random bits in a session id. This leaves space to add the core index and stay below 2^31.
 const ID_BITS: u32 = 30;
@@ -26,7 +26,7 @@ impl<R: Runtime> Core<R> {
         if owner == self.id {
             self.fetch_sessions.borrow_mut().close(id);
         } else {
-            self.mailbox.send(owner, Mail::Run(Box::new(move |core| core.close_fetch_session(id))));
+            self.mailbox.send(owner, CoreMessage::Run(Box::new(move |core| core.close_fetch_session(id))));
         }
     }
 }

@@ -33,7 +33,7 @@ impl<R: Runtime> Core<R> {
             if !logs.is_empty() {
                 topics.push(TopicLogs { topic: entry.topic.name.clone(), logs });
             }
-            self.fair(work).await;
+            self.end_work(work).await;
         }
         topics
     }

@@ -19,7 +19,7 @@ use crate::base::{CoreId, NodeId};
 use crate::metadata::{Image, Partition};
 
 /// The lowest core node id. Every valid `node.id` is below it.
-const IDS_OF_CORES: i32 = 1 << 20;
+const CORE_NODE_ID_BASE: i32 = 1 << 20;
 
 /// The core node ids reserved per broker, which is more than any broker has cores.
 const IDS_PER_NODE: i32 = 1 << 10;
@@ -39,7 +39,7 @@ pub struct NodeAddress {
 
 /// The cluster as it is advertised on one listener.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct ListenerView<'a> {
     node: &'a Node,
     listener: usize,
     direct: Option<&'a CoreDirect>,
@@ -48,14 +48,14 @@ pub struct View<'a> {
 impl Node {
     /// The view of the cluster for the listener with this index.
     #[must_use]
-    pub fn view(&self, listener: usize) -> View<'_> {
+    pub fn view(&self, listener: usize) -> ListenerView<'_> {
         let direct = self.direct.as_ref().filter(|direct| direct.listener == listener);
-        View { node: self, listener, direct }
+        ListenerView { node: self, listener, direct }
     }
 
     /// Whether node `id` refers to this broker or one of its cores, on any listener.
     #[must_use]
-    pub fn is_named_by(&self, id: i32) -> bool {
+    pub fn has_node_id(&self, id: i32) -> bool {
         let first = id_of_core(self.id, CoreId(0));
         let cores = first..first + i32::from(self.cores);
         id == self.id.0 || self.direct.is_some() && cores.contains(&id)
@@ -63,27 +63,27 @@ impl Node {
 }
 
 fn id_of_core(node: NodeId, core: CoreId) -> i32 {
-    IDS_OF_CORES + IDS_PER_NODE * node.0 + i32::from(core.0)
+    CORE_NODE_ID_BASE + IDS_PER_NODE * node.0 + i32::from(core.0)
 }
 
-impl View<'_> {
+impl ListenerView<'_> {
     /// The live nodes that clients of this listener can reach, sorted by id.
     #[must_use]
     pub fn nodes(&self, image: &Image) -> Vec<NodeAddress> {
-        self.nodes_that(image, true)
+        self.nodes_by_liveness(image, true)
     }
 
     /// The fenced nodes, sorted by id.
     #[must_use]
     pub fn fenced(&self, image: &Image) -> Vec<NodeAddress> {
-        self.nodes_that(image, false)
+        self.nodes_by_liveness(image, false)
     }
 
     fn is_unreachable(&self, id: NodeId) -> bool {
         id == self.node.id && self.node.is_unreachable.load(Ordering::Relaxed)
     }
 
-    fn nodes_that(&self, image: &Image, are_live: bool) -> Vec<NodeAddress> {
+    fn nodes_by_liveness(&self, image: &Image, are_live: bool) -> Vec<NodeAddress> {
         let ours = &self.node.advertised[self.listener];
         let mut out = Vec::with_capacity(image.brokers().len());
         let is_live = |id: NodeId| image.is_live(id) && !self.is_unreachable(id);
@@ -118,14 +118,14 @@ impl View<'_> {
 
     /// Whether this listener advertises each core as a node.
     #[must_use]
-    pub fn shows_cores(&self) -> bool {
+    pub fn is_core_direct(&self) -> bool {
         self.direct.is_some()
     }
 
     /// The core of this broker that is advertised as node `id`.
     #[must_use]
-    pub fn core_named(&self, id: i32) -> Option<CoreId> {
-        (0..self.node.cores).map(CoreId).find(|&core| self.shows_cores() && self.core(core) == id)
+    pub fn core_of_node_id(&self, id: i32) -> Option<CoreId> {
+        (0..self.node.cores).map(CoreId).find(|&core| self.is_core_direct() && self.core(core) == id)
     }
 
     /// The node id advertised as the controller. It is always this broker, because any broker accepts metadata changes.

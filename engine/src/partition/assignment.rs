@@ -8,11 +8,11 @@ use crate::config::TopicSettings;
 pub enum Role {
     /// This broker has the only replica.
     #[default]
-    Alone,
+    SoleReplica,
     /// This broker is the leader and has followers. Consumers see only records that the whole ISR has.
-    Leads,
+    Leader,
     /// This broker is a follower and appends only batches that the leader sends.
-    Follows,
+    Follower,
 }
 
 /// A partition that the cluster metadata assigns to this broker.

@@ -8,69 +8,72 @@ use std::time::Duration;
 use crate::base::{Instant, Offset};
 
 /// Maximum number of cursors per partition.
-const CURSORS: usize = 8;
+const CURSORS_MAX: usize = 8;
 
 /// After this long without a disk read, earlier reads no longer make a read count as repeated.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+const READ_HISTORY_TTL: Duration = Duration::from_secs(600);
 
 /// Read-ahead covers what the consumer fetches in this time, because a busy disk can take that long for one read.
-const AHEAD: Duration = Duration::from_millis(10);
+const READ_AHEAD_TIME: Duration = Duration::from_millis(10);
 
 /// Maximum read-ahead, in fetch responses. More would evict the pages of other consumers.
-const AHEAD_ANSWERS_MAX: u128 = 4;
+const READ_AHEAD_RESPONSES_MAX: u128 = 4;
 
 /// A consumer that fetches less often than this gets no read-ahead. The pages would be evicted before its next fetch,
 /// and disk latency is a negligible part of its time.
-const AWAY_MAX: Duration = Duration::from_secs(2);
+const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// The position and time at which a read ended.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cursor {
+pub(crate) struct ReadCursor {
     pub(crate) offset: Offset,
     pub(crate) segment: Offset,
     pub(crate) position: u64,
     pub(crate) at: Instant,
 }
 
-impl Cursor {
+impl ReadCursor {
     /// Returns how many responses to read ahead for a consumer that resumes from this cursor at `now`. A consumer with
     /// a long round trip needs fewer, because the disk has the whole round trip to read each one.
-    pub(crate) fn answers_ahead(&self, now: Instant) -> u64 {
+    pub(crate) fn read_ahead_responses(&self, now: Instant) -> u64 {
         match now.since(self.at) {
-            interval if interval > AWAY_MAX => 0,
-            interval => AHEAD.as_nanos().div_ceil(interval.as_nanos().max(1)).min(AHEAD_ANSWERS_MAX) as u64,
+            interval if interval > FETCH_INTERVAL_MAX => 0,
+            interval => {
+                READ_AHEAD_TIME.as_nanos().div_ceil(interval.as_nanos().max(1)).min(READ_AHEAD_RESPONSES_MAX)
+                    as u64
+            }
         }
     }
 }
 
 /// The recent disk reads of one partition. Allocates nothing until the first read.
 #[derive(Default, Debug)]
-pub(crate) struct Cursors {
+pub(crate) struct ReadCursors {
     /// Ordered from oldest to newest.
-    places: Vec<Cursor>,
+    recent: Vec<ReadCursor>,
     /// The highest offset that a recent read reached.
     furthest: Offset,
     /// Set when data from the OS page cache failed validation. Reads of this partition then bypass that cache.
-    pub(crate) doubts_cache: bool,
+    pub(crate) bypass_os_cache: bool,
 }
 
-impl Cursors {
-    pub(crate) fn find(&self, offset: Offset) -> Option<Cursor> {
-        self.places.iter().rev().find(|c| c.offset == offset).copied()
+impl ReadCursors {
+    pub(crate) fn find(&self, offset: Offset) -> Option<ReadCursor> {
+        self.recent.iter().rev().find(|c| c.offset == offset).copied()
     }
 
-    pub(crate) fn note(&mut self, cursor: Cursor) {
-        if !self.is_read_again(cursor.offset, cursor.at) {
+    pub(crate) fn record(&mut self, cursor: ReadCursor) {
+        if !self.is_repeated_read(cursor.offset, cursor.at) {
             self.furthest = cursor.offset;
         }
-        if self.places.len() == CURSORS {
-            self.places.remove(0);
+        if self.recent.len() == CURSORS_MAX {
+            self.recent.remove(0);
         }
-        self.places.push(cursor);
+        self.recent.push(cursor);
     }
 
     /// Whether a recent read has already passed `offset`.
-    pub(crate) fn is_read_again(&self, offset: Offset, now: Instant) -> bool {
-        offset < self.furthest && self.places.last().is_some_and(|last| now.since(last.at) < FORGOTTEN_AFTER)
+    pub(crate) fn is_repeated_read(&self, offset: Offset, now: Instant) -> bool {
+        offset < self.furthest && self.recent.last().is_some_and(|last| now.since(last.at) < READ_HISTORY_TTL)
     }
 }

@@ -21,17 +21,17 @@
 //! | `probes` | the rate limit for extra reads after a read error |
 
 pub(crate) mod assignment;
-pub(crate) mod copied;
+pub(crate) mod commit_share;
 pub(crate) mod cursors;
-pub(crate) mod ends;
+pub(crate) mod high_watermark;
 pub(crate) mod hosted;
 pub(crate) mod in_flight;
+pub(crate) mod incoming_segment;
+pub(crate) mod log_offsets;
 pub(crate) mod next_write;
 pub(crate) mod probes;
 pub(crate) mod segment_file;
 pub(crate) mod segment_writer;
-pub(crate) mod share;
-pub(crate) mod shown;
 pub(crate) mod stored;
 pub(crate) mod tail;
 pub(crate) mod tombstones;

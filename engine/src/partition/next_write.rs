@@ -5,8 +5,8 @@ use std::ops::Deref;
 use smallvec::SmallVec;
 
 use super::hosted::Partition;
-use super::segment_file::{FileKey, Handle};
-use super::tail::Held;
+use super::segment_file::{FileKey, SegmentHandle};
+use super::tail::TailBatchLayout;
 use crate::base::Now;
 use crate::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Slice};
 use crate::log::names::SegmentFile;
@@ -27,37 +27,37 @@ const ALLOCATE_STEP_MAX: u64 = 64 * 1024 * 1024;
 
 /// Bytes to keep allocated beyond the log end of a partition that uses extents, which can only be written to allocated
 /// blocks. A smaller segment gets its own size instead, and very large batches always get space for one more.
-const EXTENT_AHEAD: u64 = 16 * 1024 * 1024;
+const EXTENT_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The data that a worker has gathered for one segment write.
-pub(crate) struct Lane<C> {
+pub(crate) struct GatheredWrite<C> {
     /// The bytes to write after `open`.
     pub(crate) slices: Vec<Slice<C>>,
     /// The number of bytes after `slices` that an extent has already written, excluding blocks shared by two batches.
-    pub(crate) placed: usize,
+    pub(crate) extent_bytes: usize,
     /// The bytes after the extent. They become the new partial last block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
     pub(crate) batches: Vec<(BatchHeader, Place)>,
     /// The segment's partial last block.
     pub(crate) open: Vec<u8>,
     /// Scratch space in which the next partial last block is assembled.
-    pub(crate) rest: Vec<u8>,
+    pub(crate) next_open: Vec<u8>,
 }
 
 /// The next action for the worker that writes a partition's segment.
-pub(crate) enum Step<D: Disk> {
+pub(crate) enum SegmentWriteStep<D: Disk> {
     /// All batches are written, or the partition was removed.
-    Rest,
+    Idle,
     /// Open the segment file.
     Open,
     /// Flush this directory. Extents cannot use the segment until its directory entries are durable.
-    Name(FileName),
+    SyncDirectory(FileName),
     /// Keep the gathered bytes in memory. They do not fill a block, so no file is needed.
-    Keep,
+    Buffer,
     /// Close the active segment, because the next batch belongs to a new one.
     Roll,
     /// Write the gathered bytes at position `at`. If `allocate` is set, first grow the file to that size.
-    Write { file: Handle<D>, at: u64, allocate: Option<u64> },
+    Write { file: SegmentHandle<D>, at: u64, allocate: Option<u64> },
 }
 
 /// The kind of segment operation that failed.
@@ -69,22 +69,22 @@ pub(crate) enum SegmentFailure {
     Flush,
 }
 
-impl<C> Lane<C> {
-    pub(crate) fn new() -> Lane<C> {
-        Lane {
+impl<C> GatheredWrite<C> {
+    pub(crate) fn new() -> GatheredWrite<C> {
+        GatheredWrite {
             slices: Vec::new(),
-            placed: 0,
+            extent_bytes: 0,
             last: SmallVec::new(),
             batches: Vec::new(),
             open: Vec::new(),
-            rest: Vec::new(),
+            next_open: Vec::new(),
         }
     }
 }
 
-impl<C: Deref<Target = [u8]>> Lane<C> {
+impl<C: Deref<Target = [u8]>> GatheredWrite<C> {
     /// Appends all gathered bytes to the partial last block.
-    pub(crate) fn keep_all(&mut self) {
+    pub(crate) fn buffer_all(&mut self) {
         self.slices.iter().for_each(|slice| self.open.extend_from_slice(slice));
     }
 }
@@ -105,58 +105,65 @@ impl<D: Disk> Partition<D> {
 
     /// Gathers the next unwritten batches into `write` and returns the action to take. Set `preallocate` if the disk
     /// has enough free space to grow the file in advance.
-    pub(crate) fn next_step(&mut self, write: &mut Lane<D::Chunk>, preallocate: bool) -> Step<D> {
+    pub(crate) fn next_step(
+        &mut self,
+        write: &mut GatheredWrite<D::Chunk>,
+        preallocate: bool,
+    ) -> SegmentWriteStep<D> {
         write.slices.clear();
         write.batches.clear();
         write.last.clear();
-        write.placed = 0;
+        write.extent_bytes = 0;
         self.check();
         let base = self.segment.index.base();
-        let Some(first) = self.tail.unwritten().next() else { return Step::Rest };
+        let Some(first) = self.tail.unwritten().next() else { return SegmentWriteStep::Idle };
         if first.segment != base {
-            return Step::Roll;
+            return SegmentWriteStep::Roll;
         }
         assert!(u64::from(first.position) == self.segment.size(), "{}: gap in the segment", self.key);
         let (mut bytes, mut unplaced_bytes) = (0, 0);
         for batch in self.tail.unwritten() {
             let batch_bytes = batch.bytes as usize;
-            let can_gather = match write.placed {
+            let can_gather = match write.extent_bytes {
                 0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
                 // After an extent, only batches of the same extent are contiguous with the gathered data.
-                _ => batch.held == Held::Joined,
+                _ => batch.layout == TailBatchLayout::JoinedExtent,
             };
             if !can_gather {
                 break;
             }
             bytes += batch_bytes;
             write.batches.push((batch.header(), Place { segment: base, position: batch.position }));
-            let unplaced = batch.unplaced();
-            if write.placed == 0 {
+            let unplaced = batch.unwritten_parts();
+            if write.extent_bytes == 0 {
                 unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
                 write.slices.extend(unplaced.first);
             }
-            write.placed += unplaced.placed;
+            write.extent_bytes += unplaced.extent_bytes;
             write.last = unplaced.last;
         }
         write.open.clear();
         write.open.extend_from_slice(&self.segment.open);
-        if write.open.len() + unplaced_bytes < BLOCK && write.placed == 0 && self.extents == 0 {
-            return Step::Keep;
+        if write.open.len() + unplaced_bytes < BLOCK
+            && write.extent_bytes == 0
+            && self.largest_extent_bytes == 0
+        {
+            return SegmentWriteStep::Buffer;
         }
-        let Some(file) = self.segment.file.upgrade() else { return Step::Open };
-        if self.extents > 0 && !self.segment.named {
-            return Step::Name(FileName::partition_dir(self.key));
+        let Some(file) = self.segment.file.upgrade() else { return SegmentWriteStep::Open };
+        if self.largest_extent_bytes > 0 && !self.segment.directory_synced {
+            return SegmentWriteStep::SyncDirectory(FileName::partition_dir(self.key));
         }
         let at = self.segment.aligned;
         let end = self.segment.size() + bytes as u64;
         let allocate = if preallocate { self.segment_growth(end) } else { None };
-        Step::Write { file, at, allocate }
+        SegmentWriteStep::Write { file, at, allocate }
     }
 
     /// Returns the file size to allocate before writing up to `end`, or `None` if no allocation is needed.
     fn segment_growth(&mut self, end: u64) -> Option<u64> {
-        let goal = if self.extents > 0 { self.extents_end(end) } else { end };
-        if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.extents == 0) {
+        let goal = if self.largest_extent_bytes > 0 { self.extents_end(end) } else { end };
+        if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.largest_extent_bytes == 0) {
             return None;
         }
         let limit = u64::from(self.settings.segment_bytes).next_multiple_of(BLOCK as u64);
@@ -172,13 +179,17 @@ impl<D: Disk> Partition<D> {
         let head = self.head.end_place();
         let is_same_segment = head.segment == self.segment.index.base();
         let end = if is_same_segment { end.max(u64::from(head.position)) } else { end };
-        let largest = u64::from(self.extents);
+        let largest = u64::from(self.largest_extent_bytes);
         // After a very large batch, expect another of the same size.
-        if largest > EXTENT_AHEAD / 2 { end + largest.max(EXTENT_AHEAD) } else { end + end.min(EXTENT_AHEAD) }
+        if largest > EXTENT_HEADROOM_BYTES / 2 {
+            end + largest.max(EXTENT_HEADROOM_BYTES)
+        } else {
+            end + end.min(EXTENT_HEADROOM_BYTES)
+        }
     }
 
     /// Applies a completed write to the tail, indexes and offsets. Returns the size of its batches in bytes.
-    pub(crate) fn take_written(&mut self, write: &mut Lane<D::Chunk>, now: Now) -> usize {
+    pub(crate) fn apply_write(&mut self, write: &mut GatheredWrite<D::Chunk>, now: Now) -> usize {
         let bytes = self.tail.mark_written(write.batches.len());
         let end = self.segment.size() + bytes as u64;
         let interval = self.settings.index_interval_bytes;
@@ -194,7 +205,7 @@ impl<D: Disk> Partition<D> {
             let applied = self.written.apply(header, *place, now, interval);
             assert!(applied.is_ok(), "{}: {applied:?}", self.key);
         }
-        self.ends.write_to(self.written.end());
+        self.offsets.mark_written_to(self.written.end());
         std::mem::swap(&mut self.segment.open, &mut write.open);
         self.segment.sealed = false;
         self.segment.aligned = end - self.segment.open.len() as u64;
@@ -212,7 +223,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Returns the unwritten remainder of each index, without padding. The transaction index is omitted if it is empty.
-    pub(crate) fn index_ends(&self) -> SmallVec<[IndexPart; 3]> {
+    pub(crate) fn index_remainders(&self) -> SmallVec<[IndexPart; 3]> {
         let part = |file, (at, bytes): (u64, &[u8])| (self.file_key(file), at, bytes.to_vec());
         let index = &self.segment.index;
         let mut ends = SmallVec::new();

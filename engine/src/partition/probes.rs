@@ -9,16 +9,16 @@ pub(crate) const PROBE_WINDOW: Duration = Duration::from_secs(10);
 
 /// Counts the probes issued in the current window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Probes {
+pub(crate) struct ProbeBudget {
     since: Option<Instant>,
     pub(crate) used: u32,
 }
 
-impl Probes {
+impl ProbeBudget {
     /// Returns how many of `limit` probes remain. Starts a new window if the current one has expired.
-    pub(crate) fn left(&mut self, now: Instant, limit: u32) -> u32 {
+    pub(crate) fn remaining(&mut self, now: Instant, limit: u32) -> u32 {
         if self.since.is_none_or(|since| now.since(since) >= PROBE_WINDOW) {
-            *self = Probes { since: Some(now), used: 0 };
+            *self = ProbeBudget { since: Some(now), used: 0 };
         }
         limit.saturating_sub(self.used)
     }
@@ -30,12 +30,12 @@ mod tests {
 
     #[test]
     fn budget_resets_after_the_window() {
-        let mut probes = Probes::default();
+        let mut probes = ProbeBudget::default();
         let start = Instant(7);
-        assert_eq!(probes.left(start, 3), 3);
+        assert_eq!(probes.remaining(start, 3), 3);
         probes.used += 3;
         let last = start.after(PROBE_WINDOW - Duration::from_millis(1));
-        assert_eq!(probes.left(last, 3), 0);
-        assert_eq!(probes.left(start.after(PROBE_WINDOW), 3), 3);
+        assert_eq!(probes.remaining(last, 3), 0);
+        assert_eq!(probes.remaining(start.after(PROBE_WINDOW), 3), 3);
     }
 }

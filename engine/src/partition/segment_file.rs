@@ -7,7 +7,7 @@ use crate::io::{Disk, FileName};
 use crate::log::names::SegmentFile;
 
 /// A shared handle that keeps a segment file open.
-pub(crate) type Handle<D> = Rc<<D as Disk>::File>;
+pub(crate) type SegmentHandle<D> = Rc<<D as Disk>::File>;
 
 /// Identifies a segment's log file or one of its index files.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -7,7 +7,7 @@ use crate::io::Disk;
 use crate::log::IndexTail;
 
 /// Tracks how much of the active segment is allocated, written and flushed.
-pub(crate) struct SegmentWriter<D: Disk> {
+pub(crate) struct ActiveSegment<D: Disk> {
     /// The number of bytes written to disk as full blocks.
     pub(crate) aligned: u64,
     /// The partial last block, also called the open block: the bytes after `aligned`.
@@ -24,20 +24,20 @@ pub(crate) struct SegmentWriter<D: Disk> {
     /// The file size that is known to be allocated, in bytes. Extents must lie below it.
     pub(crate) reserved: u64,
     /// The length of the file's prefix that held flushed data before this segment. It is overwritten in place.
-    pub(crate) used_before: u64,
+    pub(crate) recycled_bytes: u64,
     /// The segment's directory entries are durable, so an extent may refer to it.
-    pub(crate) named: bool,
+    pub(crate) directory_synced: bool,
     /// The number of bytes, in full blocks, that a successful flush covers.
     pub(crate) flushed: u64,
     /// The value that `flushed` takes when the current checkpoint's flush succeeds.
     pub(crate) flushing: u64,
 }
 
-impl<D: Disk> SegmentWriter<D> {
+impl<D: Disk> ActiveSegment<D> {
     /// Creates the state of an empty segment with base offset `base`.
     pub(crate) fn new(base: Offset) -> Self {
         let index = IndexTail::new(base);
-        SegmentWriter {
+        ActiveSegment {
             aligned: 0,
             open: Vec::new(),
             sealed: true,
@@ -46,8 +46,8 @@ impl<D: Disk> SegmentWriter<D> {
             opened: false,
             allocated: 0,
             reserved: 0,
-            used_before: 0,
-            named: false,
+            recycled_bytes: 0,
+            directory_synced: false,
             flushed: 0,
             flushing: 0,
         }

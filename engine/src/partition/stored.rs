@@ -21,11 +21,11 @@ pub struct PartitionState {
     /// Whether the active segment's files have their exact length and include the partial last block.
     pub sealed: bool,
     /// Whether corruption made the partition read-only. Rejecting appends ensures that no offset is assigned twice.
-    pub fenced: bool,
+    pub quarantined: bool,
     /// Whether there may be offset gaps between batches, because the topic is or was compacted.
     pub gaps: bool,
     /// The known corrupt ranges of the segments. They are quarantined, and the data around them stays readable.
-    pub damages: Damages,
+    pub corrupt_ranges: Damages,
     /// The tails of the active segment's indexes.
     pub index: IndexTail,
     /// Records below this offset have been through compaction at least once. Zero if none have.
@@ -52,9 +52,9 @@ impl PartitionState {
             segments: Segments::new(Offset::ZERO, Now::default(), seed),
             open: Vec::new(),
             sealed: true,
-            fenced: false,
+            quarantined: false,
             gaps: false,
-            damages: Damages::new(),
+            corrupt_ranges: Damages::new(),
             index: IndexTail::new(Offset::ZERO),
             cleaned: Offset::ZERO,
             epochs,

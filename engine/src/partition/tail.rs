@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use crate::base::Offset;
 use crate::io::Slice;
-use crate::journal::Shape;
+use crate::journal::BlockSplit;
 use crate::record::{BatchHeader, HEADER_BYTES};
 
 /// One durable batch in memory.
@@ -23,29 +23,29 @@ pub(crate) struct TailBatch<C> {
     /// The sequence number of the journal frame that contains the batch.
     pub(crate) sequence: u64,
     pub(crate) slices: SmallVec<[Slice<C>; 2]>,
-    pub(crate) held: Held,
+    pub(crate) layout: TailBatchLayout,
 }
 
 /// Describes which bytes of a batch are in its slices, and which an extent has already written to the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Held {
+pub(crate) enum TailBatchLayout {
     /// The slices hold the whole batch, and none of it is in the segment.
     Whole,
     /// The slices hold the whole batch, and its full blocks are in the segment.
     Extent,
     /// Like `Extent`, and the block shared with the previous batch is also in the segment.
-    Joined,
+    JoinedExtent,
     /// The slices hold only the header, head and tail from an extent's journal entry. Used by recovery, which does not
     /// need the full blocks because they are already in the segment.
-    Ends,
+    HeadAndTail,
 }
 
 /// The parts of a batch that still have to be written to the segment.
-pub(crate) struct Unplaced<C> {
+pub(crate) struct UnwrittenParts<C> {
     /// The bytes before the extent, or the whole batch if it has no extent.
     pub(crate) first: SmallVec<[Slice<C>; 2]>,
     /// The number of bytes that the extent has already written, or 0 without an extent.
-    pub(crate) placed: usize,
+    pub(crate) extent_bytes: usize,
     /// The bytes after the extent.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
 }
@@ -54,32 +54,32 @@ impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
     pub(crate) fn header(&self) -> BatchHeader {
         let mut bytes = [0; HEADER_BYTES];
         let mut at = 0;
-        for slice in &part_of(&self.slices, 0, HEADER_BYTES) {
+        for slice in &slice_range(&self.slices, 0, HEADER_BYTES) {
             bytes[at..at + slice.len()].copy_from_slice(slice);
             at += slice.len();
         }
         *BatchHeader::peek(&bytes).expect("the buffer has the size of a batch header")
     }
 
-    pub(crate) fn unplaced(&self) -> Unplaced<C> {
-        let shape = Shape::of(u64::from(self.position), self.bytes as usize);
-        let (head_at, tail_at) = match self.held {
-            Held::Whole => {
-                return Unplaced { first: self.slices.clone(), placed: 0, last: SmallVec::new() };
+    pub(crate) fn unwritten_parts(&self) -> UnwrittenParts<C> {
+        let shape = BlockSplit::of(u64::from(self.position), self.bytes as usize);
+        let (head_at, tail_at) = match self.layout {
+            TailBatchLayout::Whole => {
+                return UnwrittenParts { first: self.slices.clone(), extent_bytes: 0, last: SmallVec::new() };
             }
-            Held::Extent | Held::Joined => (0, shape.head + shape.middle),
-            Held::Ends => (HEADER_BYTES, HEADER_BYTES + shape.head),
+            TailBatchLayout::Extent | TailBatchLayout::JoinedExtent => (0, shape.head + shape.middle),
+            TailBatchLayout::HeadAndTail => (HEADER_BYTES, HEADER_BYTES + shape.head),
         };
-        Unplaced {
-            first: part_of(&self.slices, head_at, shape.head),
-            placed: shape.middle,
-            last: part_of(&self.slices, tail_at, shape.tail),
+        UnwrittenParts {
+            first: slice_range(&self.slices, head_at, shape.head),
+            extent_bytes: shape.middle,
+            last: slice_range(&self.slices, tail_at, shape.tail),
         }
     }
 }
 
 /// Returns the range `start..start + bytes` of the concatenated slices, without copying.
-fn part_of<C>(slices: &[Slice<C>], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
+fn slice_range<C>(slices: &[Slice<C>], mut start: usize, mut bytes: usize) -> SmallVec<[Slice<C>; 2]>
 where
     C: Clone + Deref<Target = [u8]>,
 {
@@ -161,7 +161,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     }
 
     /// Drops cached batches below `end`. They are stale once compaction has rewritten their segment.
-    pub(crate) fn forget_below(&mut self, end: Offset) {
+    pub(crate) fn evict_below(&mut self, end: Offset) {
         while self.written > 0 && self.batches.front().is_some_and(|batch| batch.last_offset < end) {
             self.batches.pop_front();
             self.written -= 1;
@@ -174,7 +174,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     }
 
     /// Iterates over the batches, starting with the one that contains `offset`. Empty if `offset` precedes the tail.
-    pub(crate) fn from(&self, offset: Offset) -> impl ExactSizeIterator<Item = &TailBatch<C>> {
+    pub(crate) fn iter_from(&self, offset: Offset) -> impl ExactSizeIterator<Item = &TailBatch<C>> {
         let in_memory = self.first_offset().is_some_and(|first| first <= offset);
         let start = if in_memory {
             self.batches.partition_point(|b| b.last_offset < offset)
@@ -191,7 +191,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         let mut bytes = 0;
         let mut end = self.batches.len();
-        let start = end - self.from(offset).len();
+        let start = end - self.iter_from(offset).len();
         while end > start {
             let last = &self.batches[end - 1];
             let is_same_segment = self.batches[start].segment == last.segment;
@@ -214,7 +214,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
 
 /// A shard's eviction queue: the journal frames whose batches are still in memory, oldest first.
 #[derive(Default)]
-pub(crate) struct Tails {
+pub(crate) struct TailFrames {
     frames: VecDeque<FrameTail>,
     spare: Vec<Vec<u32>>,
     unwritten: usize,
@@ -226,7 +226,7 @@ pub(crate) struct FrameTail {
     pub(crate) slots: Vec<u32>,
 }
 
-impl Tails {
+impl TailFrames {
     /// Returns an empty slot list for the next frame, reusing an allocation if possible.
     pub(crate) fn spare(&mut self) -> Vec<u32> {
         self.spare.pop().unwrap_or_default()
@@ -247,7 +247,7 @@ impl Tails {
     }
 
     /// Subtracts the unwritten bytes of a deleted partition.
-    pub(crate) fn forget(&mut self, bytes: usize) {
+    pub(crate) fn discard_unwritten(&mut self, bytes: usize) {
         self.unwritten -= bytes;
     }
 
@@ -279,7 +279,7 @@ mod tests {
             let mut position = if segment == Offset(40) { 5_000 } else { 0 };
             for &bytes in sizes {
                 let (base_offset, last_offset) = (offset, offset.plus(2));
-                let (slices, layout) = (SmallVec::new(), Held::Whole);
+                let (slices, layout) = (SmallVec::new(), TailBatchLayout::Whole);
                 tail.push(TailBatch {
                     base_offset,
                     last_offset,
@@ -289,13 +289,13 @@ mod tests {
                     bytes,
                     sequence: 1,
                     slices,
-                    held: layout,
+                    layout,
                 });
                 (offset, position) = (offset.plus(3), position + bytes);
             }
         }
         for from in (95..=offset.0).map(Offset) {
-            let expected: u64 = tail.from(from).map(|batch| u64::from(batch.bytes)).sum();
+            let expected: u64 = tail.iter_from(from).map(|batch| u64::from(batch.bytes)).sum();
             assert_eq!(tail.bytes_from(from), expected, "from {from:?}");
         }
         assert_eq!(tail.bytes_from(Offset(100)), 676);

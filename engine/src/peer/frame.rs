@@ -6,7 +6,7 @@
 //! | 17 | Part | connecting broker | u64 part number, u8 flag (1 for a message's last part, else 0), payload |
 //! | 18 | Ack | accepting broker | u64 number of the last consumed part |
 
-use super::Malformed;
+use super::MalformedFrame;
 
 const PROBE: u8 = 16;
 const PART: u8 = 17;
@@ -14,11 +14,11 @@ const ACK: u8 = 18;
 const VERSION: u8 = 1;
 
 /// The size of the header that precedes a part's payload, in bytes.
-pub const PART_HEAD_BYTES: usize = 11;
+pub const PART_HEADER_BYTES: usize = 11;
 
 /// The header of one part of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct PartHeader {
     /// The part's sequence number. Numbers are consecutive and start at 1 on each connection.
     pub number: u64,
     /// Whether this is the last part of its message.
@@ -27,13 +27,13 @@ pub struct Place {
 
 /// A frame on an established inter-broker connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Frame<'a> {
+pub enum PeerFrame<'a> {
     /// A liveness check. The receiver responds with [`PeerFrame::Ack`].
     Probe,
     /// A whole message, or the next part of a large one.
     Part {
         /// The part's sequence number and end-of-message flag.
-        place: Place,
+        header: PartHeader,
         /// The opaque payload.
         bytes: &'a [u8],
     },
@@ -46,22 +46,22 @@ pub enum Frame<'a> {
 
 /// Encodes a part's header separately, so that the payload can be sent without copying.
 #[must_use]
-pub fn part_head(header: Place) -> [u8; PART_HEAD_BYTES] {
-    let mut head = [0; PART_HEAD_BYTES];
+pub fn encode_part_header(header: PartHeader) -> [u8; PART_HEADER_BYTES] {
+    let mut head = [0; PART_HEADER_BYTES];
     head[..2].copy_from_slice(&[PART, VERSION]);
     head[2..10].copy_from_slice(&header.number.to_be_bytes());
     head[10] = header.is_last.into();
     head
 }
 
-impl Frame<'_> {
+impl PeerFrame<'_> {
     /// Encodes the frame.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         match self {
-            Frame::Probe => vec![PROBE, VERSION],
-            Frame::Part { place: header, bytes } => [&part_head(*header), *bytes].concat(),
-            Frame::Ack { through } => [&[ACK, VERSION], through.to_be_bytes().as_slice()].concat(),
+            PeerFrame::Probe => vec![PROBE, VERSION],
+            PeerFrame::Part { header, bytes } => [&encode_part_header(*header), *bytes].concat(),
+            PeerFrame::Ack { through } => [&[ACK, VERSION], through.to_be_bytes().as_slice()].concat(),
         }
     }
 
@@ -69,27 +69,27 @@ impl Frame<'_> {
     ///
     /// # Errors
     /// If the frame is malformed or has an unsupported version.
-    pub fn decode(frame: &[u8]) -> Result<Frame<'_>, Malformed> {
-        let (&[kind, VERSION], fields) = frame.split_first_chunk().ok_or(Malformed)? else {
-            return Err(Malformed);
+    pub fn decode(frame: &[u8]) -> Result<PeerFrame<'_>, MalformedFrame> {
+        let (&[kind, VERSION], fields) = frame.split_first_chunk().ok_or(MalformedFrame)? else {
+            return Err(MalformedFrame);
         };
         let number = || {
-            let (number, rest) = fields.split_first_chunk().ok_or(Malformed)?;
+            let (number, rest) = fields.split_first_chunk().ok_or(MalformedFrame)?;
             Ok((u64::from_be_bytes(*number), rest))
         };
         match kind {
-            PROBE if fields.is_empty() => Ok(Frame::Probe),
+            PROBE if fields.is_empty() => Ok(PeerFrame::Probe),
             PART => match number()? {
                 (number, [is_last @ (0 | 1), bytes @ ..]) => {
-                    Ok(Frame::Part { place: Place { number, is_last: *is_last == 1 }, bytes })
+                    Ok(PeerFrame::Part { header: PartHeader { number, is_last: *is_last == 1 }, bytes })
                 }
-                _ => Err(Malformed),
+                _ => Err(MalformedFrame),
             },
             ACK => match number()? {
-                (through, []) => Ok(Frame::Ack { through }),
-                _ => Err(Malformed),
+                (through, []) => Ok(PeerFrame::Ack { through }),
+                _ => Err(MalformedFrame),
             },
-            _ => Err(Malformed),
+            _ => Err(MalformedFrame),
         }
     }
 }

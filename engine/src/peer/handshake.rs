@@ -2,18 +2,19 @@
 
 use uuid::Uuid;
 
-use super::greeting::{
-    BrokerEpoch, CHALLENGE, Guest, HELLO, Host, Protocols, REFUSED, WELCOME, decode_challenge, decode_hello,
-    decode_welcome, encode_challenge, encode_hello, encode_welcome, fields, proven, with_proof,
+use super::foreign_protocol::ForeignProtocol;
+use super::handshake_frames::{
+    AcceptingBroker, BrokerEpoch, CHALLENGE, ConnectingBroker, HELLO, ProtocolVersions, REFUSED, WELCOME,
+    decode_challenge, decode_hello, decode_welcome, encode_challenge, encode_hello, encode_welcome, fields,
+    split_proof, with_proof,
 };
-use super::refusal::Refusal;
-use super::secret::{PROOF_BYTES, Role, Secret};
-use super::stranger::Stranger;
+use super::refusal::HandshakeRefusal;
+use super::secret::{HandshakeRole, PROOF_BYTES, Secret};
 use crate::base::{CoreId, NodeId};
 
 /// The identity that this broker presents in handshakes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Myself {
+pub struct LocalBroker {
     /// The cluster id, or `None` if the broker has not yet created or joined a cluster.
     pub cluster: Option<Uuid>,
     /// The broker's node id.
@@ -30,7 +31,7 @@ pub struct Myself {
 
 /// The broker and core that an outbound connection should reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Whom {
+pub struct DialTarget {
     /// The expected node id, or `None` to accept any broker at the address.
     pub node: Option<NodeId>,
     /// The core that should handle the connection.
@@ -39,46 +40,46 @@ pub struct Whom {
 
 /// The reason why an outbound handshake failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum GreetError {
+pub enum HandshakeError {
     /// The accepting broker refused the connection.
     #[error("the handshake was refused: {0}")]
-    Refused(Refusal),
+    Refused(HandshakeRefusal),
     /// The peer sent a Welcome with an invalid proof of the shared secret.
     #[error(
         "the accepting broker failed authentication: set the same interbroker.secret on every broker of the cluster"
     )]
-    Unproven,
+    InvalidProof,
     /// The peer closed the connection or sent something other than a handshake frame.
     #[error(
         "no inter-broker handshake received: check that the broker has started and that the address is its \
          interbroker.listen"
     )]
-    Stranger,
+    NotABroker,
 }
 
 /// The connecting broker's side of the handshake.
 #[derive(Debug)]
-pub struct Dialling {
+pub struct OutboundHandshake {
     secret: Secret,
-    guest: Guest,
+    initiator: ConnectingBroker,
     nonce: Uuid,
     proof: [u8; PROOF_BYTES],
 }
 
-impl Dialling {
+impl OutboundHandshake {
     /// Starts a handshake from `core`. `connection` counts the connections of this broker incarnation. `nonce` must be
     /// random and must not be reused.
     #[must_use]
     pub fn new(
-        identity: &Myself,
+        identity: &LocalBroker,
         secret: Secret,
         core: CoreId,
         connection: u64,
-        target: Whom,
+        target: DialTarget,
         nonce: Uuid,
-    ) -> Dialling {
-        let initiator = Guest {
-            protocols: Protocols::OURS,
+    ) -> OutboundHandshake {
+        let initiator = ConnectingBroker {
+            protocols: ProtocolVersions::SUPPORTED,
             cluster: identity.cluster,
             node: identity.node,
             directory: identity.directory,
@@ -86,27 +87,27 @@ impl Dialling {
             incarnation: identity.incarnation,
             connection,
             core,
-            wanted_node: target.node,
-            wanted_core: target.core,
-            wants_member: false,
+            target_node: target.node,
+            target_core: target.core,
+            target_is_member: false,
         };
-        Dialling { secret, guest: initiator, nonce, proof: [0; PROOF_BYTES] }
+        OutboundHandshake { secret, initiator, nonce, proof: [0; PROOF_BYTES] }
     }
 
     /// States that the target broker is registered in this broker's cluster, at the address being dialled.
     pub fn expect_member(&mut self) {
-        self.guest.wants_member = true;
+        self.initiator.target_is_member = true;
     }
 
     /// Returns the Hello frame that responds to the peer's Challenge.
     ///
     /// # Errors
     /// If `challenge` is not a valid Challenge frame.
-    pub fn hello(&mut self, challenge: &[u8]) -> Result<Vec<u8>, GreetError> {
+    pub fn hello(&mut self, challenge: &[u8]) -> Result<Vec<u8>, HandshakeError> {
         let peer_nonce = fields(challenge, CHALLENGE).and_then(|fields| decode_challenge(fields).ok());
-        let peer_nonce = peer_nonce.ok_or(GreetError::Stranger)?;
-        let hello = encode_hello(&self.guest, self.nonce);
-        self.proof = self.secret.proof(Role::Dials, peer_nonce.as_bytes(), &hello);
+        let peer_nonce = peer_nonce.ok_or(HandshakeError::NotABroker)?;
+        let hello = encode_hello(&self.initiator, self.nonce);
+        self.proof = self.secret.proof(HandshakeRole::Connecting, peer_nonce.as_bytes(), &hello);
         Ok(with_proof(HELLO, &self.proof, &hello))
     }
 
@@ -114,19 +115,22 @@ impl Dialling {
     ///
     /// # Errors
     /// If the peer refused the connection, failed authentication or is not the expected broker.
-    pub fn answered(self, frame: &[u8]) -> Result<Host, GreetError> {
+    pub fn finish(self, frame: &[u8]) -> Result<AcceptingBroker, HandshakeError> {
         if let Some(fields) = fields(frame, REFUSED) {
-            return Err(Refusal::decode(fields).map_or(GreetError::Stranger, GreetError::Refused));
+            return Err(
+                HandshakeRefusal::decode(fields).map_or(HandshakeError::NotABroker, HandshakeError::Refused)
+            );
         }
-        let (proof, welcome) =
-            fields(frame, WELCOME).and_then(|fields| proven(fields).ok()).ok_or(GreetError::Stranger)?;
-        if !self.secret.is_proven(proof, Role::IsDialled, &self.proof, welcome) {
-            return Err(GreetError::Unproven);
+        let (proof, welcome) = fields(frame, WELCOME)
+            .and_then(|fields| split_proof(fields).ok())
+            .ok_or(HandshakeError::NotABroker)?;
+        if !self.secret.verify(proof, HandshakeRole::Accepting, &self.proof, welcome) {
+            return Err(HandshakeError::InvalidProof);
         }
-        let acceptor = decode_welcome(welcome).map_err(|_| GreetError::Stranger)?;
-        match self.guest.wanted_node {
+        let acceptor = decode_welcome(welcome).map_err(|_| HandshakeError::NotABroker)?;
+        match self.initiator.target_node {
             Some(target) if target != acceptor.node => {
-                Err(GreetError::Refused(Refusal::OtherNode(acceptor.node)))
+                Err(HandshakeError::Refused(HandshakeRefusal::WrongNode(acceptor.node)))
             }
             _ => Ok(acceptor),
         }
@@ -135,34 +139,34 @@ impl Dialling {
 
 /// The accepting broker's decision about an inbound connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum HandshakeOutcome {
     /// Send this Welcome frame, which establishes the connection.
-    Welcome(Guest, Vec<u8>),
+    Welcome(ConnectingBroker, Vec<u8>),
     /// Send this Refused frame, then close the connection.
-    Refuse(Guest, Refusal, Vec<u8>),
+    Refuse(ConnectingBroker, HandshakeRefusal, Vec<u8>),
     /// The peer is not a broker. Close the connection without a response.
-    Stranger(Stranger),
+    NotABroker(ForeignProtocol),
 }
 
-impl Answer {
+impl HandshakeOutcome {
     /// Builds the outcome that refuses `initiator`, including the frame to send.
     #[must_use]
-    pub fn refuse(initiator: Guest, reason: Refusal) -> Answer {
-        Answer::Refuse(initiator, reason, reason.encode())
+    pub fn refuse(initiator: ConnectingBroker, reason: HandshakeRefusal) -> HandshakeOutcome {
+        HandshakeOutcome::Refuse(initiator, reason, reason.encode())
     }
 }
 
 /// The accepting broker's side of the handshake.
 #[derive(Debug)]
-pub struct Answering {
+pub struct InboundHandshake {
     nonce: Uuid,
 }
 
-impl Answering {
+impl InboundHandshake {
     /// Starts a handshake. `nonce` must be random and must not be reused.
     #[must_use]
-    pub fn new(nonce: Uuid) -> Answering {
-        Answering { nonce }
+    pub fn new(nonce: Uuid) -> InboundHandshake {
+        InboundHandshake { nonce }
     }
 
     /// Returns the Challenge frame that opens the handshake. It reveals nothing about this broker.
@@ -174,42 +178,50 @@ impl Answering {
     /// Validates the peer's first frame and decides whether to accept the connection. `window` is the number of
     /// unacknowledged bytes that the peer may send.
     #[must_use]
-    pub fn answer(self, frame: &[u8], identity: &Myself, secret: &Secret, window: u32) -> Answer {
-        let Some((proof, hello)) = fields(frame, HELLO).and_then(|fields| proven(fields).ok()) else {
-            return Answer::Stranger(Stranger::of_frame(frame));
+    pub fn respond(
+        self,
+        frame: &[u8],
+        identity: &LocalBroker,
+        secret: &Secret,
+        window: u32,
+    ) -> HandshakeOutcome {
+        let Some((proof, hello)) = fields(frame, HELLO).and_then(|fields| split_proof(fields).ok()) else {
+            return HandshakeOutcome::NotABroker(ForeignProtocol::from_frame(frame));
         };
-        let Ok(initiator) = decode_hello(hello) else { return Answer::Stranger(Stranger::Unknown) };
-        let refuse = |reason: Refusal| Answer::refuse(initiator, reason);
-        let Some(protocol) = Protocols::OURS.common(initiator.protocols) else {
-            return refuse(Refusal::Protocol(Protocols::OURS));
+        let Ok(initiator) = decode_hello(hello) else {
+            return HandshakeOutcome::NotABroker(ForeignProtocol::Unknown);
+        };
+        let refuse = |reason: HandshakeRefusal| HandshakeOutcome::refuse(initiator, reason);
+        let Some(protocol) = ProtocolVersions::SUPPORTED.negotiate(initiator.protocols) else {
+            return refuse(HandshakeRefusal::UnsupportedVersion(ProtocolVersions::SUPPORTED));
         };
         // Authenticate before the remaining checks, whose refusals reveal details about this broker.
-        if !secret.is_proven(proof, Role::Dials, self.nonce.as_bytes(), hello) {
-            return refuse(Refusal::Secret);
+        if !secret.verify(proof, HandshakeRole::Connecting, self.nonce.as_bytes(), hello) {
+            return refuse(HandshakeRefusal::SecretMismatch);
         }
         // A broker without a cluster id is accepted, because it connects to bootstrap or discover the cluster.
         if let (Some(ours), Some(theirs)) = (identity.cluster, initiator.cluster)
             && ours != theirs
         {
-            return refuse(Refusal::Cluster(ours));
+            return refuse(HandshakeRefusal::ClusterMismatch(ours));
         }
         // Report a duplicate node id before a wrong target, because it is the likelier cause. The exception is a
         // broker that connected to itself.
         let is_same = initiator.node == identity.node;
         if is_same && initiator.incarnation != identity.incarnation {
-            return refuse(Refusal::SameNode(identity.node));
+            return refuse(HandshakeRefusal::SameNodeId(identity.node));
         }
-        if is_same || initiator.wanted_node.is_some_and(|target| target != identity.node) {
-            return refuse(Refusal::OtherNode(identity.node));
+        if is_same || initiator.target_node.is_some_and(|target| target != identity.node) {
+            return refuse(HandshakeRefusal::WrongNode(identity.node));
         }
-        if initiator.wanted_core.0 >= identity.cores {
-            return refuse(Refusal::Core(identity.cores));
+        if initiator.target_core.0 >= identity.cores {
+            return refuse(HandshakeRefusal::NoSuchCore(identity.cores));
         }
-        let Myself { cluster, node, directory, epoch, cores, .. } = *identity;
-        let acceptor = Host { protocol, cluster, node, directory, epoch, cores, window };
+        let LocalBroker { cluster, node, directory, epoch, cores, .. } = *identity;
+        let acceptor = AcceptingBroker { protocol, cluster, node, directory, epoch, cores, window };
         let welcome = encode_welcome(&acceptor);
-        let welcome_proof = secret.proof(Role::IsDialled, proof, &welcome);
-        Answer::Welcome(initiator, with_proof(WELCOME, &welcome_proof, &welcome))
+        let welcome_proof = secret.proof(HandshakeRole::Accepting, proof, &welcome);
+        HandshakeOutcome::Welcome(initiator, with_proof(WELCOME, &welcome_proof, &welcome))
     }
 }
 
@@ -219,8 +231,8 @@ mod tests {
 
     const WINDOW: u32 = 1000;
 
-    fn broker(node: i32) -> Myself {
-        Myself {
+    fn broker(node: i32) -> LocalBroker {
+        LocalBroker {
             cluster: Some(Uuid::from_u128(7)),
             node: NodeId(node),
             directory: Uuid::from_u128(200 + node as u128),
@@ -231,63 +243,67 @@ mod tests {
     }
 
     /// Runs a handshake between two brokers and collects both results.
-    struct Greeting {
-        dials: Myself,
-        dialled: Myself,
+    struct Scenario {
+        connecting: LocalBroker,
+        accepting: LocalBroker,
         secrets: [&'static str; 2],
-        whom: Whom,
+        target: DialTarget,
         /// Modifies a frame in transit. The index is 0 for the Challenge, 1 for the Hello and 2 for the response.
-        on_the_way: fn(usize, &mut Vec<u8>),
+        tamper: fn(usize, &mut Vec<u8>),
     }
 
-    impl Default for Greeting {
+    impl Default for Scenario {
         fn default() -> Self {
-            let target = Whom { node: Some(NodeId(2)), core: CoreId(1) };
+            let target = DialTarget { node: Some(NodeId(2)), core: CoreId(1) };
             let secrets = ["the same on both sides"; 2];
-            Greeting { dials: broker(1), dialled: broker(2), secrets, whom: target, on_the_way: |_, _| {} }
+            Scenario { connecting: broker(1), accepting: broker(2), secrets, target, tamper: |_, _| {} }
         }
     }
 
-    impl Greeting {
-        fn run(&self) -> (Result<Host, GreetError>, Option<Answer>) {
+    impl Scenario {
+        fn run(&self) -> (Result<AcceptingBroker, HandshakeError>, Option<HandshakeOutcome>) {
             let [ours, theirs] = self.secrets.map(Secret::new);
-            let mut outbound = Dialling::new(&self.dials, ours, CoreId(0), 5, self.whom, Uuid::from_u128(1));
-            let inbound = Answering::new(Uuid::from_u128(2));
+            let mut outbound =
+                OutboundHandshake::new(&self.connecting, ours, CoreId(0), 5, self.target, Uuid::from_u128(1));
+            let inbound = InboundHandshake::new(Uuid::from_u128(2));
             let mut challenge = inbound.challenge();
-            (self.on_the_way)(0, &mut challenge);
+            (self.tamper)(0, &mut challenge);
             let mut hello = match outbound.hello(&challenge) {
                 Ok(hello) => hello,
                 Err(error) => return (Err(error), None),
             };
-            (self.on_the_way)(1, &mut hello);
-            let outcome = inbound.answer(&hello, &self.dialled, &theirs, WINDOW);
+            (self.tamper)(1, &mut hello);
+            let outcome = inbound.respond(&hello, &self.accepting, &theirs, WINDOW);
             let mut frame = match &outcome {
-                Answer::Welcome(_, frame) | Answer::Refuse(_, _, frame) => frame.clone(),
-                Answer::Stranger(_) => return (Err(GreetError::Stranger), Some(outcome)),
+                HandshakeOutcome::Welcome(_, frame) | HandshakeOutcome::Refuse(_, _, frame) => frame.clone(),
+                HandshakeOutcome::NotABroker(_) => return (Err(HandshakeError::NotABroker), Some(outcome)),
             };
-            (self.on_the_way)(2, &mut frame);
-            (outbound.answered(&frame), Some(outcome))
+            (self.tamper)(2, &mut frame);
+            (outbound.finish(&frame), Some(outcome))
         }
 
         #[track_caller]
-        fn is_refused(&self, reason: Refusal) {
+        fn assert_refused(&self, reason: HandshakeRefusal) {
             let (connecting, accepting) = self.run();
-            assert_eq!(connecting, Err(GreetError::Refused(reason)));
-            assert!(matches!(accepting, Some(Answer::Refuse(_, same, _)) if same == reason), "{accepting:?}");
+            assert_eq!(connecting, Err(HandshakeError::Refused(reason)));
+            assert!(
+                matches!(accepting, Some(HandshakeOutcome::Refuse(_, same, _)) if same == reason),
+                "{accepting:?}"
+            );
         }
     }
 
     #[test]
     fn brokers_exchange_identities() {
-        let (acceptor, outcome) = Greeting::default().run();
+        let (acceptor, outcome) = Scenario::default().run();
         let acceptor = acceptor.expect("a welcome");
         assert_eq!(
             (acceptor.node, acceptor.cores, acceptor.window, acceptor.protocol),
-            (NodeId(2), 2, 1000, Protocols::OURS.last)
+            (NodeId(2), 2, 1000, ProtocolVersions::SUPPORTED.last)
         );
-        let Some(Answer::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
+        let Some(HandshakeOutcome::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
         assert_eq!(
-            (initiator.node, initiator.core, initiator.wanted_core),
+            (initiator.node, initiator.core, initiator.target_core),
             (NodeId(1), CoreId(0), CoreId(1))
         );
         assert_eq!((initiator.incarnation, initiator.connection), (Uuid::from_u128(101), 5));
@@ -295,49 +311,52 @@ mod tests {
 
     #[test]
     fn handshake_succeeds_without_a_cluster_id() {
-        let new = |node| Myself { cluster: None, ..broker(node) };
+        let new = |node| LocalBroker { cluster: None, ..broker(node) };
         for (connecting, accepting) in [(new(1), new(2)), (new(1), broker(2)), (broker(1), new(2))] {
-            let (acceptor, outcome) =
-                Greeting { dials: connecting, dialled: accepting, ..Greeting::default() }.run();
+            let (acceptor, outcome) = Scenario { connecting, accepting, ..Scenario::default() }.run();
             let acceptor = acceptor.expect("a welcome");
             assert_eq!((acceptor.cluster, acceptor.directory), (accepting.cluster, accepting.directory));
-            let Some(Answer::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
+            let Some(HandshakeOutcome::Welcome(initiator, _)) = outcome else { panic!("{outcome:?}") };
             assert_eq!((initiator.cluster, initiator.directory), (connecting.cluster, connecting.directory));
         }
     }
 
     #[test]
     fn both_sides_see_the_refusal_reason() {
-        let scenario = Greeting::default;
+        let scenario = Scenario::default;
         let cluster = Uuid::from_u128(8);
-        Greeting { dialled: Myself { cluster: Some(cluster), ..broker(2) }, ..scenario() }
-            .is_refused(Refusal::Cluster(cluster));
-        Greeting { secrets: ["one", "another"], ..scenario() }.is_refused(Refusal::Secret);
-        Greeting { secrets: ["", "another"], ..scenario() }.is_refused(Refusal::Secret);
-        Greeting { dialled: broker(3), ..scenario() }.is_refused(Refusal::OtherNode(NodeId(3)));
-        Greeting { dialled: broker(1), ..scenario() }.is_refused(Refusal::OtherNode(NodeId(1)));
-        let accepting = Myself { incarnation: Uuid::nil(), ..broker(1) };
-        Greeting { dialled: accepting, ..scenario() }.is_refused(Refusal::SameNode(NodeId(1)));
-        let target = Whom { node: None, core: CoreId(2) };
-        Greeting { whom: target, ..scenario() }.is_refused(Refusal::Core(2));
+        Scenario { accepting: LocalBroker { cluster: Some(cluster), ..broker(2) }, ..scenario() }
+            .assert_refused(HandshakeRefusal::ClusterMismatch(cluster));
+        Scenario { secrets: ["one", "another"], ..scenario() }
+            .assert_refused(HandshakeRefusal::SecretMismatch);
+        Scenario { secrets: ["", "another"], ..scenario() }.assert_refused(HandshakeRefusal::SecretMismatch);
+        Scenario { accepting: broker(3), ..scenario() }
+            .assert_refused(HandshakeRefusal::WrongNode(NodeId(3)));
+        Scenario { accepting: broker(1), ..scenario() }
+            .assert_refused(HandshakeRefusal::WrongNode(NodeId(1)));
+        let accepting = LocalBroker { incarnation: Uuid::nil(), ..broker(1) };
+        Scenario { accepting, ..scenario() }.assert_refused(HandshakeRefusal::SameNodeId(NodeId(1)));
+        let target = DialTarget { node: None, core: CoreId(2) };
+        Scenario { target, ..scenario() }.assert_refused(HandshakeRefusal::NoSuchCore(2));
         // Simulate a newer release that no longer supports any of our versions.
         let tamper: fn(usize, &mut Vec<u8>) = |nth, frame| {
             if nth == 1 {
                 frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[8, 9]);
             }
         };
-        Greeting { on_the_way: tamper, ..scenario() }.is_refused(Refusal::Protocol(Protocols::OURS));
+        Scenario { tamper, ..scenario() }
+            .assert_refused(HandshakeRefusal::UnsupportedVersion(ProtocolVersions::SUPPORTED));
     }
 
     #[test]
     fn tampering_with_any_byte_fails_the_handshake() {
         let (identity, secret) = (broker(2), Secret::new("the secret"));
-        let target = Whom { node: Some(NodeId(2)), core: CoreId(0) };
+        let target = DialTarget { node: Some(NodeId(2)), core: CoreId(0) };
         // Returns whether the handshake succeeds with one bit flipped in byte `at` of the chosen frame.
         let succeeds = |tampered_frame: usize, at: usize| {
             let mut outbound =
-                Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
-            let inbound = Answering::new(Uuid::from_u128(2));
+                OutboundHandshake::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
+            let inbound = InboundHandshake::new(Uuid::from_u128(2));
             let flip_bit = |nth: usize, mut frame: Vec<u8>| {
                 if let Some(byte) = frame.get_mut(at).filter(|_| nth == tampered_frame) {
                     *byte ^= 1;
@@ -345,8 +364,8 @@ mod tests {
                 frame
             };
             let Ok(hello) = outbound.hello(&flip_bit(0, inbound.challenge())) else { return false };
-            match inbound.answer(&flip_bit(1, hello), &identity, &secret, WINDOW) {
-                Answer::Welcome(_, welcome) => outbound.answered(&flip_bit(2, welcome)).is_ok(),
+            match inbound.respond(&flip_bit(1, hello), &identity, &secret, WINDOW) {
+                HandshakeOutcome::Welcome(_, welcome) => outbound.finish(&flip_bit(2, welcome)).is_ok(),
                 _ => false,
             }
         };
@@ -361,32 +380,37 @@ mod tests {
     #[test]
     fn replayed_frames_are_rejected() {
         let (identity, secret) = (broker(2), Secret::new("the secret"));
-        let target = Whom { node: Some(NodeId(2)), core: CoreId(0) };
+        let target = DialTarget { node: Some(NodeId(2)), core: CoreId(0) };
         let mut outbound =
-            Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
-        let inbound = Answering::new(Uuid::from_u128(2));
+            OutboundHandshake::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
+        let inbound = InboundHandshake::new(Uuid::from_u128(2));
         let hello = outbound.hello(&inbound.challenge()).unwrap();
-        let Answer::Welcome(_, welcome) = inbound.answer(&hello, &identity, &secret, WINDOW) else {
+        let HandshakeOutcome::Welcome(_, welcome) = inbound.respond(&hello, &identity, &secret, WINDOW)
+        else {
             panic!("a valid Hello was not accepted")
         };
-        let replayed = Answering::new(Uuid::from_u128(3)).answer(&hello, &identity, &secret, WINDOW);
-        assert!(matches!(replayed, Answer::Refuse(_, Refusal::Secret, _)), "{replayed:?}");
+        let replayed = InboundHandshake::new(Uuid::from_u128(3)).respond(&hello, &identity, &secret, WINDOW);
+        assert!(
+            matches!(replayed, HandshakeOutcome::Refuse(_, HandshakeRefusal::SecretMismatch, _)),
+            "{replayed:?}"
+        );
         // The same broker reconnects and receives a replay of the earlier Welcome.
-        let mut next = Dialling::new(&broker(1), secret, CoreId(0), 2, target, Uuid::from_u128(4));
-        next.hello(&Answering::new(Uuid::from_u128(2)).challenge()).unwrap();
-        assert_eq!(next.answered(&welcome), Err(GreetError::Unproven));
+        let mut next = OutboundHandshake::new(&broker(1), secret, CoreId(0), 2, target, Uuid::from_u128(4));
+        next.hello(&InboundHandshake::new(Uuid::from_u128(2)).challenge()).unwrap();
+        assert_eq!(next.finish(&welcome), Err(HandshakeError::InvalidProof));
     }
 
     #[test]
     fn unknown_trailing_fields_are_ignored() {
         let (identity, secret) = (broker(2), Secret::new("the secret"));
-        let inbound = Answering::new(Uuid::from_u128(2));
-        let target = Whom { node: None, core: CoreId(0) };
-        let outbound = Dialling::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
-        let hello = [encode_hello(&outbound.guest, outbound.nonce), b"and more".to_vec()].concat();
-        let proof = secret.proof(Role::Dials, Uuid::from_u128(2).as_bytes(), &hello);
-        let outcome = inbound.answer(&with_proof(HELLO, &proof, &hello), &identity, &secret, WINDOW);
-        assert!(matches!(outcome, Answer::Welcome(..)), "{outcome:?}");
+        let inbound = InboundHandshake::new(Uuid::from_u128(2));
+        let target = DialTarget { node: None, core: CoreId(0) };
+        let outbound =
+            OutboundHandshake::new(&broker(1), secret.clone(), CoreId(0), 1, target, Uuid::from_u128(1));
+        let hello = [encode_hello(&outbound.initiator, outbound.nonce), b"and more".to_vec()].concat();
+        let proof = secret.proof(HandshakeRole::Connecting, Uuid::from_u128(2).as_bytes(), &hello);
+        let outcome = inbound.respond(&with_proof(HELLO, &proof, &hello), &identity, &secret, WINDOW);
+        assert!(matches!(outcome, HandshakeOutcome::Welcome(..)), "{outcome:?}");
     }
 
     #[test]
@@ -394,19 +418,21 @@ mod tests {
         // ApiVersions 3 with the client id "kcat".
         let kafka = b"\0\x12\0\x03\0\0\0\x01\0\x04kcat\0\0";
         let (identity, secret) = (broker(2), Secret::default());
-        let outcome = |frame: &[u8]| Answering::new(Uuid::nil()).answer(frame, &identity, &secret, WINDOW);
-        assert_eq!(outcome(kafka), Answer::Stranger(Stranger::Kafka));
-        assert_eq!(outcome(b"hello"), Answer::Stranger(Stranger::Unknown));
-        assert_eq!(Stranger::of_length(*b"GET "), Stranger::Http);
-        assert_eq!(Stranger::of_length([0x16, 3, 1, 2]), Stranger::Tls);
+        let outcome =
+            |frame: &[u8]| InboundHandshake::new(Uuid::nil()).respond(frame, &identity, &secret, WINDOW);
+        assert_eq!(outcome(kafka), HandshakeOutcome::NotABroker(ForeignProtocol::Kafka));
+        assert_eq!(outcome(b"hello"), HandshakeOutcome::NotABroker(ForeignProtocol::Unknown));
+        assert_eq!(ForeignProtocol::from_length_prefix(*b"GET "), ForeignProtocol::Http);
+        assert_eq!(ForeignProtocol::from_length_prefix([0x16, 3, 1, 2]), ForeignProtocol::Tls);
     }
 
     #[test]
     fn newer_connection_supersedes_older_one() {
-        let target = Whom { node: None, core: CoreId(0) };
+        let target = DialTarget { node: None, core: CoreId(0) };
         let initiator = |epoch, incarnation: u128, connection| {
-            let identity = Myself { epoch, incarnation: Uuid::from_u128(incarnation), ..broker(1) };
-            Dialling::new(&identity, Secret::default(), CoreId(0), connection, target, Uuid::nil()).guest
+            let identity = LocalBroker { epoch, incarnation: Uuid::from_u128(incarnation), ..broker(1) };
+            OutboundHandshake::new(&identity, Secret::default(), CoreId(0), connection, target, Uuid::nil())
+                .initiator
         };
         for (newer, older) in [
             (initiator(None, 1, 2), initiator(None, 1, 1)),

@@ -15,35 +15,35 @@ pub trait Pieces {
 
 /// An encoded message for another broker, or a part of one. Clones share the bytes.
 #[derive(Clone)]
-pub struct Message(Whose);
+pub struct OutboundMessage(Payload);
 
 #[derive(Clone)]
-enum Whose {
-    Own(Bytes),
+enum Payload {
+    Owned(Bytes),
     /// A byte range of the concatenated pieces.
-    Lent(Rc<dyn Pieces>, Range<usize>),
+    Shared(Rc<dyn Pieces>, Range<usize>),
 }
 
-impl<B: Into<Bytes>> From<B> for Message {
-    fn from(bytes: B) -> Message {
-        Message(Whose::Own(bytes.into()))
+impl<B: Into<Bytes>> From<B> for OutboundMessage {
+    fn from(bytes: B) -> OutboundMessage {
+        OutboundMessage(Payload::Owned(bytes.into()))
     }
 }
 
-impl Message {
+impl OutboundMessage {
     /// Creates a message from `pieces` without copying. They are released when the message's last part is dropped.
     #[must_use]
-    pub fn of(pieces: Rc<dyn Pieces>) -> Message {
+    pub fn from_pieces(pieces: Rc<dyn Pieces>) -> OutboundMessage {
         let bytes = pieces.pieces().iter().map(|piece| piece.len()).sum();
-        Message(Whose::Lent(pieces, 0..bytes))
+        OutboundMessage(Payload::Shared(pieces, 0..bytes))
     }
 
     /// Returns the length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         match &self.0 {
-            Whose::Own(bytes) => bytes.len(),
-            Whose::Lent(_, range) => range.len(),
+            Payload::Owned(bytes) => bytes.len(),
+            Payload::Shared(_, range) => range.len(),
         }
     }
 
@@ -54,13 +54,13 @@ impl Message {
     }
 
     /// Splits off and returns the first `bytes` bytes.
-    pub(super) fn split_to(&mut self, bytes: usize) -> Message {
-        Message(match &mut self.0 {
-            Whose::Own(owned) => Whose::Own(owned.split_to(bytes)),
-            Whose::Lent(pieces, range) => {
+    pub(super) fn split_to(&mut self, bytes: usize) -> OutboundMessage {
+        OutboundMessage(match &mut self.0 {
+            Payload::Owned(owned) => Payload::Owned(owned.split_to(bytes)),
+            Payload::Shared(pieces, range) => {
                 assert!(bytes <= range.len(), "cannot split {bytes} bytes off a message of {}", range.len());
                 range.start += bytes;
-                Whose::Lent(pieces.clone(), range.start - bytes..range.start)
+                Payload::Shared(pieces.clone(), range.start - bytes..range.start)
             }
         })
     }
@@ -69,8 +69,8 @@ impl Message {
     #[must_use]
     pub fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
         let (mut pieces, range) = match &self.0 {
-            Whose::Own(bytes) => return smallvec![&bytes[..]],
-            Whose::Lent(pieces, range) => (pieces.pieces(), range),
+            Payload::Owned(bytes) => return smallvec![&bytes[..]],
+            Payload::Shared(pieces, range) => (pieces.pieces(), range),
         };
         let mut at = 0;
         for piece in &mut pieces {
@@ -84,7 +84,7 @@ impl Message {
     }
 }
 
-impl fmt::Debug for Message {
+impl fmt::Debug for OutboundMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Message({} bytes)", self.len())
     }
@@ -104,7 +104,7 @@ mod tests {
     fn splitting_shares_buffers_until_the_last_part_is_dropped() {
         for size in 1..12 {
             let pieces = Rc::new(["one", "", "two", "three"]);
-            let (mut message, mut parts) = (Message::of(pieces.clone()), Vec::new());
+            let (mut message, mut parts) = (OutboundMessage::from_pieces(pieces.clone()), Vec::new());
             while !message.is_empty() {
                 parts.push(message.split_to(size.min(message.len())));
             }

@@ -26,25 +26,29 @@
 //! releases may append fields, which older releases ignore. After the handshake, both sides use the negotiated protocol
 //! version.
 
+mod foreign_protocol;
 mod frame;
-mod greeting;
 mod handshake;
+mod handshake_frames;
 mod message;
 mod refusal;
 mod secret;
-mod stranger;
 mod window;
 
-pub use frame::{Frame, PART_HEAD_BYTES, Place, part_head};
-pub use greeting::{BrokerEpoch, GREETING_BYTES_MAX, Guest, Host, Protocols};
-pub use handshake::{Answer, Answering, Dialling, GreetError, Myself, Whom};
-pub use message::{Message, Pieces};
-pub use refusal::Refusal;
+pub use foreign_protocol::ForeignProtocol;
+pub use frame::{PART_HEADER_BYTES, PartHeader, PeerFrame, encode_part_header};
+pub use handshake::{
+    DialTarget, HandshakeError, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
+};
+pub use handshake_frames::{
+    AcceptingBroker, BrokerEpoch, ConnectingBroker, HANDSHAKE_BYTES_MAX, ProtocolVersions,
+};
+pub use message::{OutboundMessage, Pieces};
+pub use refusal::HandshakeRefusal;
 pub use secret::Secret;
-pub use stranger::Stranger;
-pub use window::{Intake, MESSAGE_BYTES_MAX, PART_BYTES_MAX, Unsent, WINDOW_BYTES, Window};
+pub use window::{MESSAGE_BYTES_MAX, PART_BYTES_MAX, PeerSendError, ReceiveWindow, SendWindow, WINDOW_BYTES};
 
 /// A frame could not be decoded or violates the inter-broker protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed inter-broker frame")]
-pub struct Malformed;
+pub struct MalformedFrame;

@@ -18,135 +18,141 @@ use std::fmt;
 
 use uuid::Uuid;
 
-use super::Malformed;
-use super::greeting::{Protocols, REFUSED, VERSION};
+use super::MalformedFrame;
+use super::handshake_frames::{ProtocolVersions, REFUSED, VERSION};
 use crate::base::NodeId;
 
 /// The reason why the accepting broker refused a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum HandshakeRefusal {
     /// The brokers have no protocol version in common. Contains the accepting broker's versions.
-    Protocol(Protocols),
+    UnsupportedVersion(ProtocolVersions),
     /// The brokers have different shared secrets.
-    Secret,
+    SecretMismatch,
     /// The brokers belong to different clusters. Contains the accepting broker's cluster id.
-    Cluster(Uuid),
+    ClusterMismatch(Uuid),
     /// Both brokers have this node id.
-    SameNode(NodeId),
+    SameNodeId(NodeId),
     /// The accepting broker, which has this node id, is not the intended target.
-    OtherNode(NodeId),
+    WrongNode(NodeId),
     /// The target core does not exist. Contains the accepting broker's number of cores.
-    Core(u16),
+    NoSuchCore(u16),
     /// A live broker with a different data directory already uses this node id.
-    Taken(NodeId),
+    NodeIdInUse(NodeId),
     /// Another process with this id and the same directory id is connected, so one of the two runs on a copy.
     Duplicate(NodeId),
     /// The accepting broker has an empty data directory and has not yet created or joined a cluster.
     Starting,
     /// A reason code that this release does not know.
-    Later(u8),
+    Unknown(u8),
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for HandshakeRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refusal::Protocol(Protocols { first, last }) => write!(
+            HandshakeRefusal::UnsupportedVersion(ProtocolVersions { first, last }) => write!(
                 f,
                 "no common inter-broker protocol version (the accepting broker supports {first} to {last}): \
                  upgrade the older broker"
             ),
-            Refusal::Secret => f.write_str(
+            HandshakeRefusal::SecretMismatch => f.write_str(
                 "the brokers have different secrets: set the same interbroker.secret on every broker of the cluster",
             ),
-            Refusal::Cluster(cluster) => write!(
+            HandshakeRefusal::ClusterMismatch(cluster) => write!(
                 f,
                 "cluster id mismatch (the accepting broker belongs to cluster {cluster}): correct the address in \
                  controller.quorum.voters or controller.quorum.bootstrap.servers"
             ),
-            Refusal::SameNode(node) => {
+            HandshakeRefusal::SameNodeId(node) => {
                 write!(f, "both brokers have node.id={}: give each broker a unique node.id", node.0)
             }
-            Refusal::OtherNode(node) => write!(
+            HandshakeRefusal::WrongNode(node) => write!(
                 f,
                 "the accepting broker has node.id={}, but a different broker was expected at its address: correct \
                  its node.id or controller.quorum.voters",
                 node.0
             ),
-            Refusal::Core(cores) => {
+            HandshakeRefusal::NoSuchCore(cores) => {
                 write!(f, "the requested core does not exist: the accepting broker has {cores} cores")
             }
-            Refusal::Taken(node) => write!(
+            HandshakeRefusal::NodeIdInUse(node) => write!(
                 f,
                 "node.id={} is already in use by a broker with a different data directory: choose a unique node.id, \
                  or stop the other broker first. If it has stopped and this persists, the metadata quorum has lost \
                  its majority: see `ringlog cluster recover`",
                 node.0
             ),
-            Refusal::Duplicate(node) => write!(
+            HandshakeRefusal::Duplicate(node) => write!(
                 f,
                 "another process with node.id={} and the same directory id is still connected: if the data directory \
                  was copied, stop the copy, or give it an empty directory and its own node.id",
                 node.0
             ),
-            Refusal::Starting => f.write_str("the accepting broker is starting and has no cluster yet"),
-            Refusal::Later(code) => write!(f, "unknown reason code {code}: see the accepting broker's log"),
+            HandshakeRefusal::Starting => f.write_str("the accepting broker is starting and has no cluster yet"),
+            HandshakeRefusal::Unknown(code) => write!(f, "unknown reason code {code}: see the accepting broker's log"),
         }
     }
 }
 
-impl Refusal {
+impl HandshakeRefusal {
     pub(super) fn encode(self) -> Vec<u8> {
         let mut out = vec![REFUSED, VERSION];
         match self {
-            Refusal::Protocol(Protocols { first, last }) => out.extend([1, first, last]),
-            Refusal::Secret => out.push(2),
-            Refusal::Cluster(cluster) => {
+            HandshakeRefusal::UnsupportedVersion(ProtocolVersions { first, last }) => {
+                out.extend([1, first, last])
+            }
+            HandshakeRefusal::SecretMismatch => out.push(2),
+            HandshakeRefusal::ClusterMismatch(cluster) => {
                 out.push(3);
                 out.extend(cluster.as_bytes());
             }
-            Refusal::SameNode(node) => {
+            HandshakeRefusal::SameNodeId(node) => {
                 out.push(4);
                 out.extend(node.0.to_be_bytes());
             }
-            Refusal::OtherNode(node) => {
+            HandshakeRefusal::WrongNode(node) => {
                 out.push(5);
                 out.extend(node.0.to_be_bytes());
             }
-            Refusal::Core(cores) => {
+            HandshakeRefusal::NoSuchCore(cores) => {
                 out.push(6);
                 out.extend(cores.to_be_bytes());
             }
-            Refusal::Taken(node) => {
+            HandshakeRefusal::NodeIdInUse(node) => {
                 out.push(7);
                 out.extend(node.0.to_be_bytes());
             }
-            Refusal::Duplicate(node) => {
+            HandshakeRefusal::Duplicate(node) => {
                 out.push(8);
                 out.extend(node.0.to_be_bytes());
             }
-            Refusal::Starting => out.push(9),
-            Refusal::Later(code) => out.push(code),
+            HandshakeRefusal::Starting => out.push(9),
+            HandshakeRefusal::Unknown(code) => out.push(code),
         }
         out
     }
 
-    pub(super) fn decode(fields: &[u8]) -> Result<Refusal, Malformed> {
-        let (&code, fields) = fields.split_first().ok_or(Malformed)?;
-        let node = || fields.first_chunk().map(|n| NodeId(i32::from_be_bytes(*n))).ok_or(Malformed);
+    pub(super) fn decode(fields: &[u8]) -> Result<HandshakeRefusal, MalformedFrame> {
+        let (&code, fields) = fields.split_first().ok_or(MalformedFrame)?;
+        let node = || fields.first_chunk().map(|n| NodeId(i32::from_be_bytes(*n))).ok_or(MalformedFrame);
         Ok(match code {
             1 => {
-                let [first, last] = *fields.first_chunk().ok_or(Malformed)?;
-                Refusal::Protocol(Protocols { first, last })
+                let [first, last] = *fields.first_chunk().ok_or(MalformedFrame)?;
+                HandshakeRefusal::UnsupportedVersion(ProtocolVersions { first, last })
             }
-            2 => Refusal::Secret,
-            3 => Refusal::Cluster(Uuid::from_bytes(*fields.first_chunk().ok_or(Malformed)?)),
-            4 => Refusal::SameNode(node()?),
-            5 => Refusal::OtherNode(node()?),
-            6 => Refusal::Core(u16::from_be_bytes(*fields.first_chunk().ok_or(Malformed)?)),
-            7 => Refusal::Taken(node()?),
-            8 => Refusal::Duplicate(node()?),
-            9 => Refusal::Starting,
-            unknown => Refusal::Later(unknown),
+            2 => HandshakeRefusal::SecretMismatch,
+            3 => HandshakeRefusal::ClusterMismatch(Uuid::from_bytes(
+                *fields.first_chunk().ok_or(MalformedFrame)?,
+            )),
+            4 => HandshakeRefusal::SameNodeId(node()?),
+            5 => HandshakeRefusal::WrongNode(node()?),
+            6 => {
+                HandshakeRefusal::NoSuchCore(u16::from_be_bytes(*fields.first_chunk().ok_or(MalformedFrame)?))
+            }
+            7 => HandshakeRefusal::NodeIdInUse(node()?),
+            8 => HandshakeRefusal::Duplicate(node()?),
+            9 => HandshakeRefusal::Starting,
+            unknown => HandshakeRefusal::Unknown(unknown),
         })
     }
 }

@@ -13,17 +13,17 @@ pub(super) const PROOF_BYTES: usize = 32;
 
 /// The side that produces a proof. Each side has its own label in the HMAC, which prevents reflection attacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Role {
-    Dials,
-    IsDialled,
+pub(super) enum HandshakeRole {
+    Connecting,
+    Accepting,
 }
 
-impl Role {
+impl HandshakeRole {
     /// Returns the side's HMAC label. Both labels have the same length, which keeps the HMAC input unambiguous.
-    fn word(self) -> &'static [u8; 16] {
+    fn label(self) -> &'static [u8; 16] {
         match self {
-            Role::Dials => b"ringlog dials 1\n",
-            Role::IsDialled => b"ringlog answers\n",
+            HandshakeRole::Connecting => b"ringlog dials 1\n",
+            HandshakeRole::Accepting => b"ringlog answers\n",
         }
     }
 }
@@ -52,24 +52,24 @@ impl Secret {
     }
 
     /// Computes HMAC-SHA-256 over the role's label, `challenge` and `body`. `challenge` has a fixed length per role.
-    pub(super) fn proof(&self, role: Role, challenge: &[u8], body: &[u8]) -> [u8; PROOF_BYTES] {
-        self.over(role, challenge, body).finalize().into_bytes().into()
+    pub(super) fn proof(&self, role: HandshakeRole, challenge: &[u8], body: &[u8]) -> [u8; PROOF_BYTES] {
+        self.mac(role, challenge, body).finalize().into_bytes().into()
     }
 
     /// Verifies a proof in constant time.
-    pub(super) fn is_proven(
+    pub(super) fn verify(
         &self,
         proof: &[u8; PROOF_BYTES],
-        role: Role,
+        role: HandshakeRole,
         challenge: &[u8],
         body: &[u8],
     ) -> bool {
-        self.over(role, challenge, body).verify_slice(proof).is_ok()
+        self.mac(role, challenge, body).verify_slice(proof).is_ok()
     }
 
-    fn over(&self, role: Role, challenge: &[u8], body: &[u8]) -> Hmac<Sha256> {
+    fn mac(&self, role: HandshakeRole, challenge: &[u8], body: &[u8]) -> Hmac<Sha256> {
         let mut mac = self.0.clone();
-        for part in [role.word(), challenge, body] {
+        for part in [role.label(), challenge, body] {
             mac.update(part);
         }
         mac

@@ -11,13 +11,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::machine::ELECTION_MAX;
-use super::message::{Body, Election, Message};
+use super::machine::ELECTION_TIMEOUT_MAX;
+use super::message::{ElectionKind, RaftMessage, RaftMessageBody};
 use crate::base::{Instant, NodeId, VoterId};
 use crate::metadata::{Position, ReplicaKey, VoterSet};
 
 /// Time for a running voter to reconnect and to request votes twice.
-const SILENT_VOTER_WAIT: Duration = ELECTION_MAX.saturating_mul(3);
+const SILENT_VOTER_WAIT: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(3);
 
 /// Above the number of elections that a rollback is likely to hide, and far below the gap that a quorum recovery
 /// leaves.
@@ -58,23 +58,29 @@ impl ElectionGate {
         let is_due = !self.has_skipped_terms
             && !own.is_rolled_back
             && self.log_ends.len() + 1 < own.voters.all().len()
-            && self.waiting_since.is_some_and(|since| now.since(since) >= ELECTION_MAX);
+            && self.waiting_since.is_some_and(|since| now.since(since) >= ELECTION_TIMEOUT_MAX);
         self.has_skipped_terms |= is_due;
         is_due.then_some(SKIPPED_TERMS_MIN + u64::from(random))
     }
 
     /// Whether Raft may see this message. Dropping one is always safe, because elections are retried.
-    pub fn admits(&mut self, from: NodeId, message: &Message, own: &RestartedVoter, now: Instant) -> bool {
+    pub fn admits(
+        &mut self,
+        from: NodeId,
+        message: &RaftMessage,
+        own: &RestartedVoter,
+        now: Instant,
+    ) -> bool {
         let candidate = match message.body {
             // The previous leader has checked that this candidate has its whole log.
-            Body::VoteRequest { election: Election::Transfer, .. } => return true,
-            Body::VoteRequest { last, .. } => {
+            RaftMessageBody::VoteRequest { election: ElectionKind::Transfer, .. } => return true,
+            RaftMessageBody::VoteRequest { last, .. } => {
                 if self.log_ends.insert(message.from, (last.term, last.index)).is_none() {
                     self.waiting_since = Some(now);
                 }
                 last
             }
-            Body::Vote { is_granted: true, .. } => own.last,
+            RaftMessageBody::Vote { is_granted: true, .. } => own.last,
             _ => return true,
         };
         let has_waited = now.since(*self.waiting_since.get_or_insert(now)) >= SILENT_VOTER_WAIT;
@@ -107,8 +113,11 @@ mod tests {
         let own = RestartedVoter { last: Position { index: 1, term: 1 }, voters, is_rolled_back };
         let mut gate = ElectionGate::default();
         let admit = |&(from, index, seconds): &(i32, u64, u64)| {
-            let body = Body::VoteRequest { election: Election::Pre, last: Position { index, term: 1 } };
-            let message = Message { from: key(from).voter(), to: key(1).voter(), term: 2, body };
+            let body = RaftMessageBody::VoteRequest {
+                election: ElectionKind::PreVote,
+                last: Position { index, term: 1 },
+            };
+            let message = RaftMessage { from: key(from).voter(), to: key(1).voter(), term: 2, body };
             gate.note_fetched(NodeId(from));
             gate.admits(NodeId(from), &message, &own, Instant(seconds * 1_000_000_000))
         };

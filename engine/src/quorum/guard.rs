@@ -5,63 +5,63 @@
 
 use raft::{Raft, StateRole};
 
-use super::message::{Body, Message};
-use super::store::Store;
+use super::message::{RaftMessage, RaftMessageBody};
+use super::store::RaftStore;
 use crate::base::VoterId;
 use crate::metadata::Position;
 
 /// The largest accepted term or index. Real values stay far below it, and the headroom prevents overflow.
-const NUMBER_MAX: u64 = u64::MAX / 4;
+const TERM_OR_INDEX_MAX: u64 = u64::MAX / 4;
 
 /// The reason a Raft message was rejected. The voter's log, term and vote are unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages describe the variants and fields")]
-pub enum Refused {
+pub enum RaftMessageError {
     #[error("voter {this} received a Raft message from voter {from} addressed to voter {to}")]
     Misdirected { from: VoterId, to: VoterId, this: VoterId },
     #[error("voter {from} is not a member of the metadata quorum")]
-    Stranger { from: VoterId },
+    UnknownVoter { from: VoterId },
     #[error("voter {from} sent a Raft message with an invalid term or index")]
-    Nonsense { from: VoterId },
+    InvalidPosition { from: VoterId },
     #[error(
         "voter {from} acknowledged metadata entry {through}, but the active controller's log ends at {end}; \
          check whether a data directory was replaced"
     )]
-    Ahead { from: VoterId, through: u64, end: u64 },
+    FollowerAhead { from: VoterId, through: u64, end: u64 },
     #[error(
         "this voter previously acknowledged metadata entry {committed}, but its log ends at {end}; \
          check whether its data directory was restored from a copy"
     )]
-    Lost { committed: u64, end: u64 },
+    EntriesLost { committed: u64, end: u64 },
     #[error("committed metadata entry {index} differs from the active controller's")]
     Diverged { index: u64 },
     #[error("this voter cannot become the active controller until its pending metadata writes finish")]
-    Busy,
+    WritePending,
 }
 
 /// Whether entries or a snapshot are waiting to be written. The voter must not start an election until they are,
 /// because it would advertise a log that it could still lose.
-pub(super) fn has_unwritten(raft: &Raft<Store>) -> bool {
+pub(super) fn has_unwritten(raft: &Raft<RaftStore>) -> bool {
     !raft.raft_log.unstable_entries().is_empty() || raft.snap().is_some()
 }
 
 /// Checks that a message is safe to pass to the `raft` crate.
-pub(super) fn check(raft: &Raft<Store>, message: &Message) -> Result<(), Refused> {
-    let Message { from, to, term, ref body } = *message;
+pub(super) fn check(raft: &Raft<RaftStore>, message: &RaftMessage) -> Result<(), RaftMessageError> {
+    let RaftMessage { from, to, term, ref body } = *message;
     let this = VoterId(raft.id);
     if to != this || from == this || from.0 == 0 {
-        return Err(Refused::Misdirected { from, to, this });
+        return Err(RaftMessageError::Misdirected { from, to, this });
     }
     // Term 0 is rejected because the `raft` crate reserves it for local messages.
     let is_valid_position = |Position { index, term: entry_term }: Position| {
-        index <= NUMBER_MAX && entry_term <= term && (index == 0) == (entry_term == 0)
+        index <= TERM_OR_INDEX_MAX && entry_term <= term && (index == 0) == (entry_term == 0)
     };
-    let is_valid = (1..=NUMBER_MAX).contains(&term)
+    let is_valid = (1..=TERM_OR_INDEX_MAX).contains(&term)
         && match body {
-            Body::Append { before, committed, entries } => {
+            RaftMessageBody::Append { before, committed, entries } => {
                 let mut last = *before;
                 is_valid_position(last)
-                    && *committed <= NUMBER_MAX
+                    && *committed <= TERM_OR_INDEX_MAX
                     && entries.iter().all(|entry| {
                         let follows =
                             entry.position.index == last.index + 1 && entry.position.term >= last.term;
@@ -69,35 +69,40 @@ pub(super) fn check(raft: &Raft<Store>, message: &Message) -> Result<(), Refused
                         follows && is_valid_position(last)
                     })
             }
-            Body::Appended { through } => *through <= NUMBER_MAX,
-            Body::Parted { before, hint } => *before <= NUMBER_MAX && hint.index <= NUMBER_MAX,
-            Body::VoteRequest { last, .. } => is_valid_position(*last),
-            Body::Snapshot { position, .. } => is_valid_position(*position) && position.index > 0,
-            Body::Heartbeat { .. } | Body::HeartbeatAnswer | Body::Vote { .. } | Body::TimeoutNow => true,
+            RaftMessageBody::AppendAccepted { through } => *through <= TERM_OR_INDEX_MAX,
+            RaftMessageBody::AppendRejected { before, hint } => {
+                *before <= TERM_OR_INDEX_MAX && hint.index <= TERM_OR_INDEX_MAX
+            }
+            RaftMessageBody::VoteRequest { last, .. } => is_valid_position(*last),
+            RaftMessageBody::Snapshot { position, .. } => is_valid_position(*position) && position.index > 0,
+            RaftMessageBody::Heartbeat { .. }
+            | RaftMessageBody::HeartbeatResponse
+            | RaftMessageBody::Vote { .. }
+            | RaftMessageBody::TimeoutNow => true,
         };
     if !is_valid {
-        return Err(Refused::Nonsense { from });
+        return Err(RaftMessageError::InvalidPosition { from });
     }
     let end = raft.raft_log.last_index();
     match *body {
-        Body::Appended { through }
+        RaftMessageBody::AppendAccepted { through }
             if raft.state == StateRole::Leader && term == raft.term && through > end =>
         {
-            Err(Refused::Ahead { from, through, end })
+            Err(RaftMessageError::FollowerAhead { from, through, end })
         }
         // A heartbeat's commit index never exceeds what this voter has acknowledged, so the voter has lost entries.
-        Body::Heartbeat { committed } if term >= raft.term && committed > end => {
-            Err(Refused::Lost { committed, end })
+        RaftMessageBody::Heartbeat { committed } if term >= raft.term && committed > end => {
+            Err(RaftMessageError::EntriesLost { committed, end })
         }
         // The crate acknowledges anything below its commit index without comparing it.
-        Body::Append { before, ref entries, .. } if term >= raft.term => {
+        RaftMessageBody::Append { before, ref entries, .. } if term >= raft.term => {
             let log = &raft.raft_log;
             let committed = log.first_index() - 1..=log.committed;
             let mut sent = std::iter::once(before).chain(entries.iter().map(|entry| entry.position));
             let differs = sent.find(|at| committed.contains(&at.index) && !log.match_term(at.index, at.term));
-            differs.map_or(Ok(()), |at| Err(Refused::Diverged { index: at.index }))
+            differs.map_or(Ok(()), |at| Err(RaftMessageError::Diverged { index: at.index }))
         }
-        Body::TimeoutNow if has_unwritten(raft) => Err(Refused::Busy),
+        RaftMessageBody::TimeoutNow if has_unwritten(raft) => Err(RaftMessageError::WritePending),
         _ => Ok(()),
     }
 }

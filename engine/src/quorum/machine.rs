@@ -8,10 +8,10 @@ use std::time::Duration;
 use raft::eraftpb::{ConfState, HardState};
 use raft::{Config, GetEntriesContext, ProgressState, RawNode, Ready, SnapshotStatus, StateRole, Storage};
 
-use super::crate_message::{of_crate, of_entry, to_crate, to_entry};
-use super::guard::{self, Refused};
-use super::message::{Body, Message};
-use super::store::Store;
+use super::convert::{from_raft_entry, from_raft_message, to_raft_entry, to_raft_message};
+use super::guard::{self, RaftMessageError};
+use super::message::{RaftMessage, RaftMessageBody};
+use super::store::RaftStore;
 use crate::base::{Bug, Instant, VoterId, planted};
 use crate::metadata::storage::decode_snapshot;
 use crate::metadata::{Ballot, EncodedEntry, Image, MetadataRecord, Position, encode_records};
@@ -26,21 +26,21 @@ const HEARTBEAT_TICKS: usize = 2;
 const ELECTION_TICKS: usize = 10;
 
 /// The maximum election timeout. After this long without a leader, every voter has requested votes.
-pub const ELECTION_MAX: Duration = TICK.saturating_mul(2 * ELECTION_TICKS as u32);
+pub const ELECTION_TIMEOUT_MAX: Duration = TICK.saturating_mul(2 * ELECTION_TICKS as u32);
 
 /// The approximate size limit of one append message. A larger entry is sent on its own.
 const APPEND_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The maximum number of append messages in flight to one follower.
-const APPENDS_MAX: usize = 64;
+const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
 /// After this many heartbeat responses, a snapshot sent to the follower has either arrived or been lost. This is two
 /// seconds of heartbeats, more than could have been in flight ahead of the snapshot.
-const ANSWERS_BEHIND_SNAPSHOT: u32 = 20;
+const SNAPSHOT_TIMEOUT_HEARTBEATS: u32 = 20;
 
 /// The durable state from which a voter starts.
 #[derive(Clone, Debug)]
-pub struct Start {
+pub struct RaftInitialState {
     /// This voter's ID.
     pub id: VoterId,
     /// The bootstrap voters, which apply until the metadata contains a voter set.
@@ -58,9 +58,9 @@ pub struct Start {
 /// The I/O that the Raft state machine needs. Perform it in field order, then call [`RaftMachine::finish_work`] before
 /// using the state machine again.
 #[derive(Default, Debug)]
-pub struct Work {
+pub struct RaftWork {
     /// Messages that can be sent immediately.
-    pub messages: Vec<Message>,
+    pub messages: Vec<RaftMessage>,
     /// A new term or vote to persist.
     pub ballot: Option<Ballot>,
     /// A snapshot that replaces the whole log.
@@ -68,12 +68,12 @@ pub struct Work {
     /// Entries to persist. They replace any existing entries at the same or higher indexes.
     pub entries: Vec<EncodedEntry>,
     /// Messages that can be sent only once the ballot, snapshot and entries are durable.
-    pub answers: Vec<Message>,
+    pub messages_after_write: Vec<RaftMessage>,
 }
 
 /// A voter's current role in Raft.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum RaftRole {
     /// The voter is the active controller and accepts proposals.
     Leader,
     /// The voter is requesting votes or pre-votes.
@@ -84,7 +84,7 @@ pub enum Role {
 
 /// A voter's log end, as known to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct VoterEnd {
+pub struct VoterLogEnd {
     /// The voter's ID.
     pub id: VoterId,
     /// The index of the voter's last durable entry.
@@ -97,7 +97,7 @@ pub struct QuorumStatus {
     /// This voter's ID.
     pub id: VoterId,
     /// This voter's role.
-    pub role: Role,
+    pub role: RaftRole,
     /// The current leader, if known.
     pub leader: Option<VoterId>,
     /// The current Raft term.
@@ -105,32 +105,32 @@ pub struct QuorumStatus {
     /// The index of the last committed entry.
     pub committed: u64,
     /// The log ends of all voters, sorted by ID. Only the leader knows those of other voters.
-    pub voters: Vec<VoterEnd>,
+    pub voters: Vec<VoterLogEnd>,
 }
 
 /// One voter's Raft state machine. The caller performs its I/O: see [`RaftWork`].
-pub struct Machine {
-    pub(super) raw: RawNode<Store>,
+pub struct RaftMachine {
+    pub(super) raw: RawNode<RaftStore>,
     ready: Option<Ready>,
     /// Messages queued for the next [`RaftWork`], such as those produced by a completed write.
-    due: Vec<Message>,
+    queued_messages: Vec<RaftMessage>,
     /// The latest durable term and vote.
-    written: Ballot,
-    writing: Option<Ballot>,
-    installing: Option<Image>,
-    ticked: Option<Instant>,
+    durable_ballot: Ballot,
+    pending_ballot: Option<Ballot>,
+    pending_snapshot: Option<Image>,
+    last_tick: Option<Instant>,
     /// The number of heartbeat responses from each follower since it was sent a snapshot.
-    answers: BTreeMap<VoterId, u32>,
+    heartbeats_since_snapshot: BTreeMap<VoterId, u32>,
 }
 
-impl Machine {
+impl RaftMachine {
     /// Starts a voter from its durable state. A sole voter becomes the leader immediately.
     ///
     /// # Panics
     /// If the initial state is inconsistent, for example if the entries have a gap.
     #[must_use]
-    pub fn new(start: Start) -> Machine {
-        let Start { id, mut voters, ballot, base, entries, applied } = start;
+    pub fn new(start: RaftInitialState) -> RaftMachine {
+        let RaftInitialState { id, mut voters, ballot, base, entries, applied } = start;
         voters.sort_unstable();
         let voters = ConfState { voters: voters.iter().map(|v| v.0).collect(), ..ConfState::default() };
         let hard = HardState {
@@ -139,12 +139,12 @@ impl Machine {
             commit: ballot.committed,
             ..HardState::default()
         };
-        let mut store = Store::new(hard, voters, base, entries.iter().map(to_entry).collect());
+        let mut store = RaftStore::new(hard, voters, base, entries.iter().map(to_raft_entry).collect());
         store.apply(applied);
-        Machine::over(id, store, ballot)
+        RaftMachine::from_store(id, store, ballot)
     }
 
-    fn over(id: VoterId, store: Store, written: Ballot) -> Machine {
+    fn from_store(id: VoterId, store: RaftStore, written: Ballot) -> RaftMachine {
         let config = Config {
             id: id.0,
             election_tick: ELECTION_TICKS,
@@ -153,7 +153,7 @@ impl Machine {
             max_election_tick: 2 * ELECTION_TICKS,
             applied: store.applied().position().index,
             max_size_per_msg: APPEND_BYTES_MAX,
-            max_inflight_msgs: APPENDS_MAX,
+            max_inflight_msgs: APPENDS_IN_FLIGHT_MAX,
             check_quorum: true,
             pre_vote: true,
             ..Config::default()
@@ -162,8 +162,17 @@ impl Machine {
         let raw = RawNode::new(&config, store, &logger).expect("the Raft configuration is valid");
         let (ready, due, writing, installing, ticked) = (None, Vec::new(), None, None, None);
         let answers = BTreeMap::new();
-        let mut machine = Machine { raw, ready, due, written, writing, installing, ticked, answers };
-        if machine.is_alone() {
+        let mut machine = RaftMachine {
+            raw,
+            ready,
+            queued_messages: due,
+            durable_ballot: written,
+            pending_ballot: writing,
+            pending_snapshot: installing,
+            last_tick: ticked,
+            heartbeats_since_snapshot: answers,
+        };
+        if machine.is_sole_voter() {
             machine.raw.campaign().expect("a sole voter can always start an election");
         }
         machine
@@ -171,7 +180,7 @@ impl Machine {
 
     /// Whether this is the only voter in the quorum.
     #[must_use]
-    pub fn is_alone(&self) -> bool {
+    pub fn is_sole_voter(&self) -> bool {
         self.raw.raft.prs().is_singleton() && self.raw.raft.promotable()
     }
 
@@ -186,19 +195,19 @@ impl Machine {
     pub fn status(&self) -> QuorumStatus {
         let raft = &self.raw.raft;
         let (this, end) = (VoterId(raft.id), raft.store().end());
-        let mut voters: Vec<VoterEnd> = raft
+        let mut voters: Vec<VoterLogEnd> = raft
             .prs()
             .iter()
             .map(|(&id, progress)| (VoterId(id), progress.matched))
-            .map(|(id, matched)| VoterEnd { id, end: if id == this { end } else { matched } })
+            .map(|(id, matched)| VoterLogEnd { id, end: if id == this { end } else { matched } })
             .collect();
         voters.sort_unstable_by_key(|voter| voter.id);
         QuorumStatus {
             id: this,
             role: match raft.state {
-                StateRole::Leader => Role::Leader,
-                StateRole::Follower => Role::Follower,
-                StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
+                StateRole::Leader => RaftRole::Leader,
+                StateRole::Follower => RaftRole::Follower,
+                StateRole::Candidate | StateRole::PreCandidate => RaftRole::Candidate,
             },
             leader: Some(VoterId(raft.leader_id)).filter(|id| id.0 != 0),
             term: raft.term,
@@ -223,13 +232,13 @@ impl Machine {
             return Vec::new();
         }
         let entries = log.entries(applied + 1, None, GetEntriesContext::empty(false));
-        entries.expect("only applied entries are evicted").iter().map(of_entry).collect()
+        entries.expect("only applied entries are evicted").iter().map(from_raft_entry).collect()
     }
 
     /// The durable entries after `index`.
     #[must_use]
-    pub fn written_behind(&self, index: u64) -> Vec<EncodedEntry> {
-        self.raw.raft.store().behind(index).iter().map(of_entry).collect()
+    pub fn written_after(&self, index: u64) -> Vec<EncodedEntry> {
+        self.raw.raft.store().entries_after(index).iter().map(from_raft_entry).collect()
     }
 
     /// The durable entries following `after`, up to and including index `through`. Returns `None` if some were evicted
@@ -238,8 +247,8 @@ impl Machine {
     pub fn written_between(&self, after: Position, through: u64) -> Option<Vec<EncodedEntry>> {
         let store = self.raw.raft.store();
         let is_in_log = store.term(after.index).is_ok_and(|term| term == after.term);
-        let entries = store.behind(after.index).iter().take_while(|entry| entry.index <= through);
-        is_in_log.then(|| entries.map(of_entry).collect())
+        let entries = store.entries_after(after.index).iter().take_while(|entry| entry.index <= through);
+        is_in_log.then(|| entries.map(from_raft_entry).collect())
     }
 
     /// The term of a written entry, if it is still in memory.
@@ -255,21 +264,21 @@ impl Machine {
 
     /// When [`RaftMachine::tick`] should next be called. Returns `None` for a sole voter, which needs no timers.
     #[must_use]
-    pub fn due(&self) -> Option<Instant> {
-        let since = self.ticked.unwrap_or_default();
-        (!self.is_alone()).then(|| since.after(TICK))
+    pub fn next_tick(&self) -> Option<Instant> {
+        let since = self.last_tick.unwrap_or_default();
+        (!self.is_sole_voter()).then(|| since.after(TICK))
     }
 
     /// Advances the election and heartbeat timers to `now`.
     pub fn tick(&mut self, now: Instant) {
-        let Some(since) = self.ticked.filter(|_| !self.is_alone()) else {
-            self.ticked = Some(now);
+        let Some(since) = self.last_tick.filter(|_| !self.is_sole_voter()) else {
+            self.last_tick = Some(now);
             return;
         };
         let ticks = now.since(since).as_nanos() / TICK.as_nanos();
         // After a stall, heartbeats may be waiting unread. Replaying every missed tick would start a needless election.
         let late = ticks > HEARTBEAT_TICKS as u128;
-        self.ticked = Some(if late { now } else { since.after(TICK * ticks as u32) });
+        self.last_tick = Some(if late { now } else { since.after(TICK * ticks as u32) });
         for _ in 0..ticks.min(HEARTBEAT_TICKS as u128) {
             self.tick_once();
         }
@@ -291,31 +300,35 @@ impl Machine {
     ///
     /// # Errors
     /// The message was rejected. The caller should log the error and ignore the sender for a while.
-    pub fn step(&mut self, mut message: Message) -> Result<(), Refused> {
-        let Message { from, to, term, .. } = message;
+    pub fn step(&mut self, mut message: RaftMessage) -> Result<(), RaftMessageError> {
+        let RaftMessage { from, to, term, .. } = message;
         let checked = guard::check(&self.raw.raft, &message);
-        if let Err(Refused::Lost { committed, .. }) = checked {
-            let body = Body::Parted { before: committed, hint: self.last() };
-            self.due.push(Message { from: to, to: from, term, body });
+        if let Err(RaftMessageError::EntriesLost { committed, .. }) = checked {
+            let body = RaftMessageBody::AppendRejected { before: committed, hint: self.last() };
+            self.queued_messages.push(RaftMessage { from: to, to: from, term, body });
         }
         checked?;
-        if self.is_alone() {
+        if self.is_sole_voter() {
             // The sender may not know yet that it was removed from the voter set. It can neither lead nor vote.
             return Ok(());
         }
         match &mut message.body {
-            Body::HeartbeatAnswer => self.look_for_lost_snapshot(from),
+            RaftMessageBody::HeartbeatResponse => self.check_snapshot_timeout(from),
             // After a rollback this index may hold an entry that the leader has replaced since.
-            Body::Heartbeat { committed } if !self.raw.raft.raft_log.match_term(*committed, term) => {
+            RaftMessageBody::Heartbeat { committed }
+                if !self.raw.raft.raft_log.match_term(*committed, term) =>
+            {
                 *committed = 0
             }
-            Body::Parted { before, hint } if self.is_leader() && term == self.raw.raft.term => {
+            RaftMessageBody::AppendRejected { before, hint }
+                if self.is_leader() && term == self.raw.raft.term =>
+            {
                 self.rewind_follower(from, hint.index.min(before.saturating_sub(1)));
             }
             _ => {}
         }
-        let message = to_crate(message, self.raw.raft.store());
-        self.raw.step(message).map_err(|_| Refused::Stranger { from })
+        let message = to_raft_message(message, self.raw.raft.store());
+        self.raw.step(message).map_err(|_| RaftMessageError::UnknownVoter { from })
     }
 
     /// Resends entries to a follower that has lost some it had acknowledged. The crate would ignore its rejections as
@@ -333,16 +346,16 @@ impl Machine {
     ///
     /// The `raft` crate sends a follower no entries until it acknowledges the snapshot. That response can be lost when
     /// a connection is re-established before the disconnect is noticed.
-    fn look_for_lost_snapshot(&mut self, follower: VoterId) {
+    fn check_snapshot_timeout(&mut self, follower: VoterId) {
         let progress = self.raw.raft.prs().get(follower.0);
         if progress.is_none_or(|progress| progress.state != ProgressState::Snapshot) {
-            self.answers.remove(&follower);
+            self.heartbeats_since_snapshot.remove(&follower);
             return;
         }
-        let answers = self.answers.entry(follower).or_default();
+        let answers = self.heartbeats_since_snapshot.entry(follower).or_default();
         *answers += 1;
-        if *answers > ANSWERS_BEHIND_SNAPSHOT {
-            self.answers.remove(&follower);
+        if *answers > SNAPSHOT_TIMEOUT_HEARTBEATS {
+            self.heartbeats_since_snapshot.remove(&follower);
             self.raw.report_snapshot(follower.0, SnapshotStatus::Finish);
         }
     }
@@ -366,7 +379,7 @@ impl Machine {
     }
 
     /// Starts a leadership transfer to the most up-to-date voter, which takes over once it has the whole log.
-    pub fn transfer(&mut self) {
+    pub fn transfer_leadership(&mut self) {
         let this = self.raw.raft.id;
         // Skip voters that are being removed.
         let staying = self.raw.raft.prs().conf().to_conf_state().voters;
@@ -381,34 +394,35 @@ impl Machine {
     ///
     /// # Panics
     /// If the previous work was not ended with [`RaftMachine::finish_work`] or [`RaftMachine::restart`].
-    pub fn work(&mut self) -> Option<Work> {
+    pub fn take_work(&mut self) -> Option<RaftWork> {
         assert!(self.ready.is_none(), "the previous Raft work was not finished");
-        let mut work = Work { messages: std::mem::take(&mut self.due), ..Work::default() };
+        let mut work =
+            RaftWork { messages: std::mem::take(&mut self.queued_messages), ..RaftWork::default() };
         // A former sole voter has not persisted its term yet, so a ballot can be due even if Raft has nothing ready.
         work.ballot = self.new_ballot();
-        self.writing = work.ballot;
+        self.pending_ballot = work.ballot;
         if !self.raw.has_ready() {
             return (!work.messages.is_empty() || work.ballot.is_some()).then_some(work);
         }
         let mut ready = self.raw.ready();
-        let immediate = ready.take_messages().into_iter().map(of_crate);
+        let immediate = ready.take_messages().into_iter().map(from_raft_message);
         // A leader may send entries before they are durable locally, but not before its own vote is.
         if work.ballot.is_some() {
-            work.answers.extend(immediate)
+            work.messages_after_write.extend(immediate)
         } else {
             work.messages.extend(immediate)
         }
-        work.answers.extend(ready.take_persisted_messages().into_iter().map(of_crate));
+        work.messages_after_write.extend(ready.take_persisted_messages().into_iter().map(from_raft_message));
         if !ready.snapshot().is_empty() {
             let image =
                 decode_snapshot(&ready.snapshot().data).expect("the snapshot was validated on receipt");
-            self.installing = Some(image.clone());
+            self.pending_snapshot = Some(image.clone());
             work.snapshot = Some(image);
         }
-        work.entries = ready.entries().iter().map(of_entry).collect();
+        work.entries = ready.entries().iter().map(from_raft_entry).collect();
         self.ready = Some(ready);
         if planted(Bug::AnswerBeforeWriting) {
-            work.messages.append(&mut work.answers);
+            work.messages.append(&mut work.messages_after_write);
         }
         Some(work)
     }
@@ -416,7 +430,7 @@ impl Machine {
     /// The newest durable term and vote.
     #[must_use]
     pub fn ballot(&self) -> Ballot {
-        self.written
+        self.durable_ballot
     }
 
     /// The current term and vote, if they need to be persisted. A sole voter skips this write, because it sends no
@@ -424,43 +438,43 @@ impl Machine {
     fn new_ballot(&self) -> Option<Ballot> {
         let raft = &self.raw.raft;
         let vote = Some(VoterId(raft.vote)).filter(|vote| vote.0 != 0);
-        let is_new = (raft.term, vote) != (self.written.term, self.written.vote);
+        let is_new = (raft.term, vote) != (self.durable_ballot.term, self.durable_ballot.vote);
         // Until a committed entry is written, the on-disk log may hold a different entry at the same index.
         let committed = raft.raft_log.committed.min(raft.raft_log.persisted);
-        (is_new && !self.is_alone()).then_some(Ballot { term: raft.term, vote, committed })
+        (is_new && !self.is_sole_voter()).then_some(Ballot { term: raft.term, vote, committed })
     }
 
     /// Reports that the last [`RaftWork`] is durable and returns the newly committed entries. Apply them in order, then
     /// call [`RaftMachine::set_applied`].
-    pub fn stored(&mut self) -> Vec<EncodedEntry> {
-        self.written = self.writing.take().unwrap_or(self.written);
+    pub fn finish_work(&mut self) -> Vec<EncodedEntry> {
+        self.durable_ballot = self.pending_ballot.take().unwrap_or(self.durable_ballot);
         let Some(mut ready) = self.ready.take() else { return Vec::new() };
         let store = self.raw.raft.mut_store();
-        if let Some(image) = self.installing.take() {
-            store.restart_behind(image);
+        if let Some(image) = self.pending_snapshot.take() {
+            store.reset_to_snapshot(image);
         }
         store.append(ready.entries());
         if let Some(hard) = ready.hs() {
-            store.hard = hard.clone();
+            store.hard_state = hard.clone();
         }
         let written: Vec<EncodedEntry> = if planted(Bug::ApplyUncommitted) {
-            ready.entries().iter().map(of_entry).collect()
+            ready.entries().iter().map(from_raft_entry).collect()
         } else {
             Vec::new()
         };
         let mut committed = ready.take_committed_entries();
         let mut light_ready = self.raw.advance_append(ready);
         committed.extend(light_ready.take_committed_entries());
-        self.due.extend(light_ready.take_messages().into_iter().map(of_crate));
+        self.queued_messages.extend(light_ready.take_messages().into_iter().map(from_raft_message));
         self.raw.advance_apply();
         if planted(Bug::ApplyUncommitted) {
             return written;
         }
-        committed.iter().map(of_entry).collect()
+        committed.iter().map(from_raft_entry).collect()
     }
 
     /// Records the metadata image that results from applying the committed entries.
-    pub fn applied(&mut self, image: Image) {
+    pub fn set_applied(&mut self, image: Image) {
         self.raw.raft.mut_store().apply(image);
     }
 
@@ -470,14 +484,14 @@ impl Machine {
         let raft = &mut self.raw.raft;
         let (id, term) = (VoterId(raft.id), raft.term);
         let mut store = std::mem::take(raft.mut_store());
-        if store.hard.term < term {
+        if store.hard_state.term < term {
             // Clearing the vote is safe, because no vote in this term was sent.
-            (store.hard.term, store.hard.vote) = (term, 0);
+            (store.hard_state.term, store.hard_state.vote) = (term, 0);
         }
-        store.hard.commit = store.hard.commit.max(store.applied().position().index);
-        let ticked = self.ticked;
-        *self = Machine::over(id, store, self.written);
-        self.ticked = ticked;
+        store.hard_state.commit = store.hard_state.commit.max(store.applied().position().index);
+        let ticked = self.last_tick;
+        *self = RaftMachine::from_store(id, store, self.durable_ballot);
+        self.last_tick = ticked;
     }
 }
 

@@ -39,7 +39,7 @@ const ENTRY_BYTES_MIN: usize = 24;
 
 /// A Raft message from one voter to another.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Message {
+pub struct RaftMessage {
     /// The sender.
     pub from: VoterId,
     /// The recipient.
@@ -47,12 +47,12 @@ pub struct Message {
     /// The sender's term. For a pre-vote, this is the term that the election would start.
     pub term: u64,
     /// The message type and its fields.
-    pub body: Body,
+    pub body: RaftMessageBody,
 }
 
 /// The type and payload of a Raft message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Body {
+pub enum RaftMessageBody {
     /// The leader replicates entries and its commit index (Raft's AppendEntries).
     Append {
         /// The position immediately before the first of `entries`.
@@ -63,12 +63,12 @@ pub enum Body {
         entries: Vec<EncodedEntry>,
     },
     /// The follower acknowledges an append or a snapshot.
-    Appended {
+    AppendAccepted {
         /// The index up to which the follower's log is durable and matches the leader's.
         through: u64,
     },
     /// The follower rejects an append because its log does not contain the preceding entry.
-    Parted {
+    AppendRejected {
         /// The index of the preceding entry, as sent by the leader.
         before: u64,
         /// The latest position at which the two logs may match.
@@ -80,18 +80,18 @@ pub enum Body {
         committed: u64,
     },
     /// The follower's response to a heartbeat.
-    HeartbeatAnswer,
+    HeartbeatResponse,
     /// A candidate asks for a vote.
     VoteRequest {
         /// The kind of election.
-        election: Election,
+        election: ElectionKind,
         /// The position of the candidate's last entry.
         last: Position,
     },
     /// The response to a vote request.
     Vote {
         /// The kind of election, never [`ElectionKind::Transfer`].
-        election: Election,
+        election: ElectionKind,
         /// Whether the vote is granted.
         is_granted: bool,
     },
@@ -108,41 +108,43 @@ pub enum Body {
 
 /// The kind of Raft election that a vote belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Election {
+pub enum ElectionKind {
     /// A pre-vote, which tests whether the candidate could win without raising any voter's term.
-    Pre,
+    PreVote,
     /// A regular election for a new term.
-    Term,
+    Regular,
     /// An election for a new term that the previous leader requested.
     Transfer,
 }
 
-impl Message {
+impl RaftMessage {
     /// Encodes the message in its wire format.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION, self.body.kind()];
         put_numbers(&mut out, &[self.from.0, self.to.0, self.term]);
         match &self.body {
-            Body::Append { before, committed, entries } => {
+            RaftMessageBody::Append { before, committed, entries } => {
                 put_numbers(&mut out, &[before.index, before.term, *committed]);
                 put_list(&mut out, entries, |out, entry| {
                     put_numbers(out, &[entry.position.index, entry.position.term]);
                     put_bytes(out, &entry.records);
                 });
             }
-            Body::Appended { through } => put_numbers(&mut out, &[*through]),
-            Body::Parted { before, hint } => put_numbers(&mut out, &[*before, hint.index, hint.term]),
-            Body::Heartbeat { committed } => put_numbers(&mut out, &[*committed]),
-            Body::HeartbeatAnswer | Body::TimeoutNow => {}
-            Body::VoteRequest { election, last } => {
+            RaftMessageBody::AppendAccepted { through } => put_numbers(&mut out, &[*through]),
+            RaftMessageBody::AppendRejected { before, hint } => {
+                put_numbers(&mut out, &[*before, hint.index, hint.term])
+            }
+            RaftMessageBody::Heartbeat { committed } => put_numbers(&mut out, &[*committed]),
+            RaftMessageBody::HeartbeatResponse | RaftMessageBody::TimeoutNow => {}
+            RaftMessageBody::VoteRequest { election, last } => {
                 out.push(election.number());
                 put_numbers(&mut out, &[last.index, last.term]);
             }
-            Body::Vote { election, is_granted } => {
+            RaftMessageBody::Vote { election, is_granted } => {
                 out.extend_from_slice(&[election.number(), (*is_granted).into()]);
             }
-            Body::Snapshot { position: _, image } => put_bytes(&mut out, image),
+            RaftMessageBody::Snapshot { position: _, image } => put_bytes(&mut out, image),
         }
         out
     }
@@ -151,7 +153,7 @@ impl Message {
     ///
     /// # Errors
     /// The bytes are malformed, or have an unknown version or kind.
-    pub fn decode(bytes: &[u8]) -> Result<Message, Malformed> {
+    pub fn decode(bytes: &[u8]) -> Result<RaftMessage, Malformed> {
         let mut r = Reader(bytes);
         let (version, kind) = (r.u8()?, r.u8()?);
         if version != VERSION {
@@ -159,7 +161,7 @@ impl Message {
         }
         let (from, to, term) = (VoterId(r.u64()?), VoterId(r.u64()?), r.u64()?);
         let body = match kind {
-            1 => Body::Append {
+            1 => RaftMessageBody::Append {
                 before: take_position(&mut r)?,
                 committed: r.u64()?,
                 entries: r.list(ENTRY_BYTES_MIN, |r| {
@@ -168,55 +170,61 @@ impl Message {
                     Ok(entry)
                 })?,
             },
-            2 => Body::Appended { through: r.u64()? },
-            3 => Body::Parted { before: r.u64()?, hint: take_position(&mut r)? },
-            4 => Body::Heartbeat { committed: r.u64()? },
-            5 => Body::HeartbeatAnswer,
-            6 => Body::VoteRequest { election: Election::take(&mut r)?, last: take_position(&mut r)? },
-            7 => Body::Vote { election: Election::take(&mut r)?, is_granted: take_flag(&mut r)? },
+            2 => RaftMessageBody::AppendAccepted { through: r.u64()? },
+            3 => RaftMessageBody::AppendRejected { before: r.u64()?, hint: take_position(&mut r)? },
+            4 => RaftMessageBody::Heartbeat { committed: r.u64()? },
+            5 => RaftMessageBody::HeartbeatResponse,
+            6 => RaftMessageBody::VoteRequest {
+                election: ElectionKind::take(&mut r)?,
+                last: take_position(&mut r)?,
+            },
+            7 => RaftMessageBody::Vote {
+                election: ElectionKind::take(&mut r)?,
+                is_granted: take_flag(&mut r)?,
+            },
             8 => {
                 let image = take_bytes(&mut r)?;
                 let position = decode_snapshot(&image).map_err(|_| Malformed::Range)?.position();
-                Body::Snapshot { position, image }
+                RaftMessageBody::Snapshot { position, image }
             }
-            9 => Body::TimeoutNow,
+            9 => RaftMessageBody::TimeoutNow,
             _ => return Err(Malformed::UnknownRecord { kind, version }),
         };
         r.end()?;
-        Ok(Message { from, to, term, body })
+        Ok(RaftMessage { from, to, term, body })
     }
 }
 
-impl Body {
+impl RaftMessageBody {
     fn kind(&self) -> u8 {
         match self {
-            Body::Append { .. } => 1,
-            Body::Appended { .. } => 2,
-            Body::Parted { .. } => 3,
-            Body::Heartbeat { .. } => 4,
-            Body::HeartbeatAnswer => 5,
-            Body::VoteRequest { .. } => 6,
-            Body::Vote { .. } => 7,
-            Body::Snapshot { .. } => 8,
-            Body::TimeoutNow => 9,
+            RaftMessageBody::Append { .. } => 1,
+            RaftMessageBody::AppendAccepted { .. } => 2,
+            RaftMessageBody::AppendRejected { .. } => 3,
+            RaftMessageBody::Heartbeat { .. } => 4,
+            RaftMessageBody::HeartbeatResponse => 5,
+            RaftMessageBody::VoteRequest { .. } => 6,
+            RaftMessageBody::Vote { .. } => 7,
+            RaftMessageBody::Snapshot { .. } => 8,
+            RaftMessageBody::TimeoutNow => 9,
         }
     }
 }
 
-impl Election {
+impl ElectionKind {
     fn number(self) -> u8 {
         match self {
-            Election::Pre => 0,
-            Election::Term => 1,
-            Election::Transfer => 2,
+            ElectionKind::PreVote => 0,
+            ElectionKind::Regular => 1,
+            ElectionKind::Transfer => 2,
         }
     }
 
-    fn take(r: &mut Reader<'_>) -> Result<Election, Malformed> {
+    fn take(r: &mut Reader<'_>) -> Result<ElectionKind, Malformed> {
         match r.u8()? {
-            0 => Ok(Election::Pre),
-            1 => Ok(Election::Term),
-            2 => Ok(Election::Transfer),
+            0 => Ok(ElectionKind::PreVote),
+            1 => Ok(ElectionKind::Regular),
+            2 => Ok(ElectionKind::Transfer),
             _ => Err(Malformed::Range),
         }
     }

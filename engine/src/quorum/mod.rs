@@ -25,7 +25,7 @@
 //! - Only committed entries are applied, in log order.
 //! - A voter set takes effect when it is committed, and any two majorities in use at the same time overlap.
 
-mod crate_message;
+mod convert;
 mod election_gate;
 mod guard;
 mod machine;
@@ -37,12 +37,14 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod voter;
-mod voters;
+mod voter_changes;
 
 pub use election_gate::{ElectionGate, RestartedVoter};
-pub use guard::Refused;
-pub use machine::{ELECTION_MAX, Machine, QuorumStatus, Role, Start, VoterEnd, Work};
-pub use member::Member;
-pub use message::{Body, Election, MESSAGE_BYTES_MAX, Message};
-pub use observer::{Committed, NotTaken, Observer};
-pub use voter::{NotChanged, Outcome, Voter, VoterError};
+pub use guard::RaftMessageError;
+pub use machine::{
+    ELECTION_TIMEOUT_MAX, QuorumStatus, RaftInitialState, RaftMachine, RaftRole, RaftWork, VoterLogEnd,
+};
+pub use member::QuorumMember;
+pub use message::{ElectionKind, MESSAGE_BYTES_MAX, RaftMessage, RaftMessageBody};
+pub use observer::{CommittedMetadata, MetadataCatchUpError, Observer};
+pub use voter::{ProposalOutcome, Voter, VoterChangeError, VoterError};

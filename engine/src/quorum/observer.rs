@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::store::KEPT_BYTES_MAX;
+use super::store::CACHED_BYTES_MAX;
 use crate::base::TopicId;
 use crate::io::Disk;
 use crate::metadata::storage::{StorageError, decode_snapshot, encode_snapshot};
@@ -14,28 +14,28 @@ use crate::metadata::{
 };
 
 /// The maximum number of entries cached for other observers. An observer that lags further receives a snapshot.
-const KEPT_ENTRIES: usize = 256;
+const CACHED_ENTRIES_MAX: usize = 256;
 
 /// Committed metadata sent to a broker that is catching up.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Committed {
+pub enum CommittedMetadata {
     /// Consecutive entries that follow the recipient's last known entry.
     Entries(Vec<EncodedEntry>),
     /// A full snapshot, in the format of `meta/snapshot`.
-    All(Bytes),
+    Snapshot(Bytes),
 }
 
-impl Committed {
+impl CommittedMetadata {
     /// Encodes `image` as a snapshot, for a broker that needs entries that are no longer cached.
     #[must_use]
-    pub fn all(image: &Image) -> Committed {
-        Committed::All(encode_snapshot(image).into())
+    pub fn snapshot(image: &Image) -> CommittedMetadata {
+        CommittedMetadata::Snapshot(encode_snapshot(image).into())
     }
 }
 
 /// The reason fetched metadata could not be applied. The local metadata is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NotTaken {
+pub enum MetadataCatchUpError {
     /// The fetched metadata does not continue the local log.
     #[error("fetched metadata entry {} does not follow local entry {}", .got.index, .known.index)]
     Gap {
@@ -52,7 +52,7 @@ pub enum NotTaken {
     Snapshot(#[from] StorageError),
     /// A record cannot be applied, so the local metadata has diverged from the cluster's.
     #[error("this broker's metadata has diverged from the cluster's: {0}")]
-    Unfit(#[from] ApplyError),
+    Diverged(#[from] ApplyError),
     /// Writing to the metadata log failed.
     #[error(transparent)]
     Write(#[from] AppendError),
@@ -65,7 +65,7 @@ pub struct Observer<D: Disk> {
     pub(super) ballot: Ballot,
     pub(super) image: Image,
     /// The most recent entries, ending at the image's position.
-    kept: Vec<EncodedEntry>,
+    cached: Vec<EncodedEntry>,
     /// The position immediately before the first cached entry.
     base: Position,
     pub(super) deleted: Vec<TopicId>,
@@ -98,17 +98,17 @@ impl<D: Disk> Observer<D> {
             return Err(OpenError::Lost { end: image.position().index, committed: ballot.committed });
         }
         deleted.retain(|&id| image.topic_by_id(id).is_none());
-        Ok(Observer::over(log, ballot, image, deleted))
+        Ok(Observer::from_parts(log, ballot, image, deleted))
     }
 
     /// Creates an observer from a log that ends exactly at `image`.
-    pub(super) fn over(
+    pub(super) fn from_parts(
         log: MetadataLog<D>,
         ballot: Ballot,
         image: Image,
         deleted: Vec<TopicId>,
     ) -> Observer<D> {
-        Observer { log, ballot, base: image.position(), image, kept: Vec::new(), deleted }
+        Observer { log, ballot, base: image.position(), image, cached: Vec::new(), deleted }
     }
 
     /// The committed metadata received so far, all of which is durable.
@@ -124,26 +124,26 @@ impl<D: Disk> Observer<D> {
 
     /// The term of an entry, if it is still in memory.
     pub(super) fn term(&self, index: u64) -> Option<u64> {
-        let mut positions = self.kept.iter().rev().map(|entry| entry.position).chain([self.base]);
+        let mut positions = self.cached.iter().rev().map(|entry| entry.position).chain([self.base]);
         positions.find(|position| position.index == index).map(|position| position.term)
     }
 
     /// The entries following `after`, or `None` if they are not all cached.
     #[must_use]
-    pub fn behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
+    pub fn entries_after(&self, after: Position) -> Option<Vec<EncodedEntry>> {
         let skipped = usize::try_from(after.index.checked_sub(self.base.index)?).ok()?;
-        let before = skipped.checked_sub(1).map_or(Some(self.base), |at| Some(self.kept.get(at)?.position));
-        (before == Some(after)).then(|| self.kept[skipped..].to_vec())
+        let before = skipped.checked_sub(1).map_or(Some(self.base), |at| Some(self.cached.get(at)?.position));
+        (before == Some(after)).then(|| self.cached[skipped..].to_vec())
     }
 
     /// Persists and applies committed metadata fetched from another broker.
     ///
     /// # Errors
     /// See [`MetadataCatchUpError`]. The caller should fetch the metadata again.
-    pub async fn take(&mut self, fetched: Committed) -> Result<(), NotTaken> {
+    pub async fn apply_committed(&mut self, fetched: CommittedMetadata) -> Result<(), MetadataCatchUpError> {
         match fetched {
-            Committed::Entries(entries) => self.take_entries(entries).await?,
-            Committed::All(bytes) => self.take_all(decode_snapshot(&bytes)?).await?,
+            CommittedMetadata::Entries(entries) => self.append_entries(entries).await?,
+            CommittedMetadata::Snapshot(bytes) => self.install_snapshot(decode_snapshot(&bytes)?).await?,
         }
         // The stored commit index lets recovery distinguish a corrupt last frame from a torn write. If this write
         // fails, it is retried with the next response.
@@ -154,12 +154,12 @@ impl<D: Disk> Observer<D> {
         Ok(())
     }
 
-    async fn take_entries(&mut self, entries: Vec<EncodedEntry>) -> Result<(), NotTaken> {
+    async fn append_entries(&mut self, entries: Vec<EncodedEntry>) -> Result<(), MetadataCatchUpError> {
         let mut image = self.image.clone();
         for entry in &entries {
             let (got, known) = (entry.position, image.position());
             if got.index != known.index + 1 || got.term < known.term.max(1) {
-                return Err(NotTaken::Gap { got, known });
+                return Err(MetadataCatchUpError::Gap { got, known });
             }
             entry.decode()?.records.iter().try_for_each(|record| image.apply(record))?;
             image.advance(got);
@@ -169,30 +169,33 @@ impl<D: Disk> Observer<D> {
         }
         self.log.write(&entries, &self.image, &[]).await?;
         self.image = image;
-        self.kept.extend(entries);
+        self.cached.extend(entries);
         let mut bytes = 0;
-        let fit = self.kept.iter().rev().take_while(|entry| {
+        let fit = self.cached.iter().rev().take_while(|entry| {
             bytes += entry.records.len();
-            bytes <= KEPT_BYTES_MAX
+            bytes <= CACHED_BYTES_MAX
         });
-        let retained =
-            fit.count().min(if self.kept.len() > KEPT_ENTRIES { KEPT_ENTRIES / 2 } else { KEPT_ENTRIES });
-        if retained < self.kept.len() {
-            let evicted = self.kept.len() - retained;
-            self.base = self.kept[evicted - 1].position;
-            self.kept.drain(..evicted);
+        let retained = fit.count().min(if self.cached.len() > CACHED_ENTRIES_MAX {
+            CACHED_ENTRIES_MAX / 2
+        } else {
+            CACHED_ENTRIES_MAX
+        });
+        if retained < self.cached.len() {
+            let evicted = self.cached.len() - retained;
+            self.base = self.cached[evicted - 1].position;
+            self.cached.drain(..evicted);
         }
         Ok(())
     }
 
-    async fn take_all(&mut self, image: Image) -> Result<(), NotTaken> {
+    async fn install_snapshot(&mut self, image: Image) -> Result<(), MetadataCatchUpError> {
         let (got, known) = (image.position(), self.image.position());
         if got <= known {
-            return Err(NotTaken::Gap { got, known });
+            return Err(MetadataCatchUpError::Gap { got, known });
         }
         self.log.install(&image).await.map_err(AppendError::Disk)?;
         (self.base, self.image) = (got, image);
-        self.kept.clear();
+        self.cached.clear();
         Ok(())
     }
 }

@@ -16,12 +16,12 @@ use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
 };
 
-use super::crate_message::to_entry;
-use super::machine::Machine;
+use super::convert::to_raft_entry;
+use super::machine::RaftMachine;
 use crate::base::{Bug, planted};
 use crate::metadata::{EncodedEntry, MetadataRecord, Position, encode_records};
 
-impl Machine {
+impl RaftMachine {
     /// Proposes a voter set record as an entry of its own. No other such entry may be in flight. Returns `None` if this
     /// voter is not the leader or is transferring leadership.
     #[must_use]
@@ -41,7 +41,7 @@ impl Machine {
 
     /// Switches Raft to the voter set of the [applied image](RaftMachine::set_applied). Call it after each entry that
     /// changes the voter set.
-    pub fn change_voters(&mut self) {
+    pub fn apply_voter_change(&mut self) {
         let raft = &mut self.raw.raft;
         let next = raft.store().voters_of(raft.store().applied());
         let ConfState { voters: before, voters_outgoing: outgoing, .. } = raft.prs().conf().to_conf_state();
@@ -80,14 +80,14 @@ impl Machine {
             // This leader has committed its own removal, which an earlier leader started.
             raft.become_follower(raft.term, 0);
         }
-        if self.is_alone() && !self.is_leader() {
+        if self.is_sole_voter() && !self.is_leader() {
             self.raw.campaign().expect("a sole voter can always start an election");
         }
     }
 
     /// Appends committed entries fetched from a broker other than the leader. Returns false if they do not continue the
     /// locally committed log.
-    pub fn learn(&mut self, entries: &[EncodedEntry]) -> bool {
+    pub fn append_committed(&mut self, entries: &[EncodedEntry]) -> bool {
         let raft = &mut self.raw.raft;
         let (first, committed) = (raft.raft_log.first_index(), raft.raft_log.committed);
         let (old, new) = entries.split_at(entries.partition_point(|entry| entry.position.index <= committed));
@@ -108,13 +108,13 @@ impl Machine {
         if last.term > raft.term || raft.state != StateRole::Follower {
             raft.become_follower(raft.term.max(last.term), 0);
         }
-        let new: Vec<Entry> = new.iter().map(to_entry).collect();
+        let new: Vec<Entry> = new.iter().map(to_raft_entry).collect();
         raft.raft_log.maybe_append(committed, term, last.index, &new).is_some()
     }
 
     /// Advances the commit index to a position that another broker reports as committed. Returns false if the local log
     /// does not contain that position.
-    pub fn learn_through(&mut self, Position { index, term }: Position) -> bool {
+    pub fn commit_through(&mut self, Position { index, term }: Position) -> bool {
         let log = &mut self.raw.raft.raft_log;
         let is_in_log = log.match_term(index, term);
         if is_in_log {

@@ -8,18 +8,18 @@ use crate::metadata::storage::{FRAME_BYTES_MAX, encode_snapshot};
 use crate::metadata::{Image, Position, ReplicaKey};
 
 /// Applied entries stay cached for lagging followers until the cache exceeds this many entries.
-const KEPT_ENTRIES_MAX: usize = 4096;
+const CACHED_ENTRIES_MAX: usize = 4096;
 
 /// The size limit of the entry cache. A broker that needs evicted entries receives a snapshot. Eviction keeps half of
 /// this size, which must hold the largest entry, because observers can fetch an entry only after it is applied.
-pub(super) const KEPT_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
+pub(super) const CACHED_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 
 /// A voter's term, vote and durable entries after `base`.
 #[derive(Default)]
-pub(super) struct Store {
-    pub(super) hard: HardState,
+pub(super) struct RaftStore {
+    pub(super) hard_state: HardState,
     /// The bootstrap voters, which apply until the metadata contains a voter set.
-    founders: ConfState,
+    bootstrap_voters: ConfState,
     /// The position immediately before the first of `entries`.
     base: Position,
     entries: Vec<Entry>,
@@ -28,17 +28,29 @@ pub(super) struct Store {
     applied: Image,
 }
 
-impl Store {
-    pub(super) fn new(hard: HardState, founders: ConfState, base: Position, entries: Vec<Entry>) -> Store {
+impl RaftStore {
+    pub(super) fn new(
+        hard: HardState,
+        founders: ConfState,
+        base: Position,
+        entries: Vec<Entry>,
+    ) -> RaftStore {
         let bytes = entries.iter().map(|entry| entry.data.len()).sum();
-        Store { hard, founders, base, entries, bytes, applied: Image::default() }
+        RaftStore {
+            hard_state: hard,
+            bootstrap_voters: founders,
+            base,
+            entries,
+            bytes,
+            applied: Image::default(),
+        }
     }
 
     /// The voter set in `image`, or the bootstrap voters if it has none.
     pub(super) fn voters_of(&self, image: &Image) -> ConfState {
         let ids = |keys: &[ReplicaKey]| keys.iter().map(|key| key.voter().0).collect();
         image.voters().map_or_else(
-            || self.founders.clone(),
+            || self.bootstrap_voters.clone(),
             |set| ConfState {
                 voters: ids(&set.voters),
                 voters_outgoing: ids(&set.outgoing),
@@ -58,7 +70,7 @@ impl Store {
     }
 
     /// The cached entries after `index`.
-    pub(super) fn behind(&self, index: u64) -> &[Entry] {
+    pub(super) fn entries_after(&self, index: u64) -> &[Entry] {
         let skipped = usize::try_from(index.saturating_sub(self.base.index)).unwrap_or(usize::MAX);
         self.entries.get(skipped..).unwrap_or_default()
     }
@@ -82,7 +94,7 @@ impl Store {
     }
 
     /// Discards all entries and continues the log from a snapshot.
-    pub(super) fn restart_behind(&mut self, applied: Image) {
+    pub(super) fn reset_to_snapshot(&mut self, applied: Image) {
         (self.base, self.bytes) = (applied.position(), 0);
         self.entries.clear();
         self.applied = applied;
@@ -93,12 +105,12 @@ impl Store {
         let applied = image.position().index.saturating_sub(self.base.index) as usize;
         self.applied = image;
         let evicts_all = buggify(Site::ForgetEntries);
-        if self.entries.len() <= KEPT_ENTRIES_MAX && self.bytes <= KEPT_BYTES_MAX && !evicts_all {
+        if self.entries.len() <= CACHED_ENTRIES_MAX && self.bytes <= CACHED_BYTES_MAX && !evicts_all {
             return;
         }
         // Evict down to half of the limits, so that the remaining entries are rarely shifted.
         let (mut evicted, mut bytes) = (0, 0);
-        let exceeds_half = |entries, bytes| entries > KEPT_ENTRIES_MAX / 2 || bytes > KEPT_BYTES_MAX / 2;
+        let exceeds_half = |entries, bytes| entries > CACHED_ENTRIES_MAX / 2 || bytes > CACHED_BYTES_MAX / 2;
         while evicted < applied.min(self.entries.len())
             && (evicts_all || exceeds_half(self.entries.len() - evicted, self.bytes - bytes))
         {
@@ -113,9 +125,9 @@ impl Store {
     }
 }
 
-impl Storage for Store {
+impl Storage for RaftStore {
     fn initial_state(&self) -> raft::Result<RaftState> {
-        Ok(RaftState::new(self.hard.clone(), self.voters_of(&self.applied)))
+        Ok(RaftState::new(self.hard_state.clone(), self.voters_of(&self.applied)))
     }
 
     fn entries(
@@ -128,7 +140,7 @@ impl Storage for Store {
         if low <= self.base.index {
             return Err(StorageError::Compacted.into());
         }
-        let wanted = self.behind(low - 1).iter().take((high - low) as usize);
+        let wanted = self.entries_after(low - 1).iter().take((high - low) as usize);
         let (max, mut size) = (max_size.into().unwrap_or(u64::MAX), 0);
         // Always return the first entry, even if it exceeds the size limit.
         let fit = wanted.take_while(|entry| {

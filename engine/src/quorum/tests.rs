@@ -13,10 +13,10 @@ use crate::metadata::{
 
 const THREE: [VoterId; 3] = [VoterId(1), VoterId(2), VoterId(3)];
 
-fn machine(id: u64, voters: &[VoterId]) -> Machine {
+fn machine(id: u64, voters: &[VoterId]) -> RaftMachine {
     let (ballot, applied) = (Ballot::default(), Image::default());
     let (voters, base) = (voters.to_vec(), Position::default());
-    Machine::new(Start { id: VoterId(id), voters, ballot, base, entries: Vec::new(), applied })
+    RaftMachine::new(RaftInitialState { id: VoterId(id), voters, ballot, base, entries: Vec::new(), applied })
 }
 
 fn change(value: &str) -> Vec<MetadataRecord> {
@@ -29,18 +29,18 @@ fn position(index: u64, term: u64) -> Position {
 }
 
 /// Completes all pending work and returns the sent messages and committed entries.
-fn process_ready(machine: &mut Machine) -> (Vec<Message>, Vec<EncodedEntry>) {
+fn process_ready(machine: &mut RaftMachine) -> (Vec<RaftMessage>, Vec<EncodedEntry>) {
     let (mut sent, mut committed) = (Vec::new(), Vec::new());
-    while let Some(work) = machine.work() {
+    while let Some(work) = machine.take_work() {
         sent.extend(work.messages);
-        sent.extend(work.answers);
-        committed.extend(machine.stored());
+        sent.extend(work.messages_after_write);
+        committed.extend(machine.finish_work());
     }
     (sent, committed)
 }
 
 /// Advances time until the voter sends messages, and returns them.
-fn tick_until_messages(machine: &mut Machine) -> Vec<Message> {
+fn tick_until_messages(machine: &mut RaftMachine) -> Vec<RaftMessage> {
     for tick in 0..100 {
         machine.tick(Instant(tick * 50_000_000));
         let (sent, _) = process_ready(machine);
@@ -54,23 +54,23 @@ fn tick_until_messages(machine: &mut Machine) -> Vec<Message> {
 #[test]
 fn a_sole_voter_leads_immediately_without_writing_a_ballot() {
     let mut alone = machine(1, &THREE[..1]);
-    assert!(alone.is_leader() && alone.due().is_none());
+    assert!(alone.is_leader() && alone.next_tick().is_none());
     let change = change("a");
     assert_eq!(alone.propose(&change), Some(position(2, 1)));
-    let work = alone.work().expect("the empty first entry and the proposal are pending");
-    assert_eq!((work.ballot, work.messages, work.answers), (None, vec![], vec![]));
+    let work = alone.take_work().expect("the empty first entry and the proposal are pending");
+    assert_eq!((work.ballot, work.messages, work.messages_after_write), (None, vec![], vec![]));
     assert_eq!(work.entries.iter().map(|e| e.position).collect::<Vec<_>>(), [position(1, 1), position(2, 1)]);
-    let committed = alone.stored();
+    let committed = alone.finish_work();
     assert_eq!(committed, work.entries, "a sole voter commits every entry it writes");
     assert_eq!(committed[1].decode().unwrap().records, change);
-    assert!(alone.work().is_none());
+    assert!(alone.take_work().is_none());
 }
 
 #[test]
 fn an_unwritten_entry_is_replaced_in_a_later_term() {
     let mut alone = machine(1, &THREE[..1]);
     assert_eq!(alone.propose(&change("a")), Some(position(2, 1)));
-    alone.work().expect("a write is pending");
+    alone.take_work().expect("a write is pending");
     alone.restart();
     assert_eq!(alone.propose(&change("b")), Some(position(2, 2)));
     let (_, committed) = process_ready(&mut alone);
@@ -82,13 +82,18 @@ fn a_vote_is_persisted_before_it_is_sent() {
     let mut voter = machine(2, &THREE);
     let (from, to, last) = (VoterId(1), VoterId(2), position(0, 0));
     voter
-        .step(Message { from, to, term: 4, body: Body::VoteRequest { election: Election::Term, last } })
+        .step(RaftMessage {
+            from,
+            to,
+            term: 4,
+            body: RaftMessageBody::VoteRequest { election: ElectionKind::Regular, last },
+        })
         .unwrap();
-    let work = voter.work().unwrap();
+    let work = voter.take_work().unwrap();
     assert_eq!(work.ballot, Some(Ballot { term: 4, vote: Some(from), committed: 0 }));
     assert_eq!(work.messages, []);
-    let body = Body::Vote { election: Election::Term, is_granted: true };
-    assert_eq!(work.answers, [Message { from: to, to: from, term: 4, body }]);
+    let body = RaftMessageBody::Vote { election: ElectionKind::Regular, is_granted: true };
+    assert_eq!(work.messages_after_write, [RaftMessage { from: to, to: from, term: 4, body }]);
 }
 
 #[test]
@@ -96,11 +101,11 @@ fn the_stored_commit_index_excludes_an_entry_that_is_being_replaced() {
     let mut voter = machine(2, &THREE);
     let mut deliver = |from: u64, term, committed| {
         let entry = EncodedEntry { position: position(1, term), records: encode_records(&change("x")) };
-        let body = Body::Append { before: position(0, 0), committed, entries: vec![entry] };
-        voter.step(Message { from: VoterId(from), to: VoterId(2), term, body }).unwrap();
-        let work = voter.work().unwrap();
+        let body = RaftMessageBody::Append { before: position(0, 0), committed, entries: vec![entry] };
+        voter.step(RaftMessage { from: VoterId(from), to: VoterId(2), term, body }).unwrap();
+        let work = voter.take_work().unwrap();
         let written = (work.ballot.unwrap().committed, work.entries.len());
-        voter.stored();
+        voter.finish_work();
         written
     };
     assert_eq!(deliver(1, 1, 0), (0, 1));
@@ -131,7 +136,7 @@ fn two_of_three_voters_elect_a_leader_and_commit() {
     }
     assert_eq!(committed, [2, 2, 0]);
     let status = voters[0].status();
-    assert_eq!((status.role, status.leader, status.term), (Role::Leader, Some(VoterId(1)), 1));
+    assert_eq!((status.role, status.leader, status.term), (RaftRole::Leader, Some(VoterId(1)), 1));
     assert_eq!(status.voters.iter().map(|voter| voter.end).collect::<Vec<_>>(), [2, 2, 0]);
 }
 
@@ -143,7 +148,14 @@ fn replication_resumes_after_a_lost_snapshot_response() {
     let caught_up = |id| {
         let (voters, applied) = (THREE.to_vec(), applied.clone());
         let ballot = Ballot { term: 1, vote: None, committed: base.index };
-        Machine::new(Start { id: VoterId(id), voters, ballot, base, entries: Vec::new(), applied })
+        RaftMachine::new(RaftInitialState {
+            id: VoterId(id),
+            voters,
+            ballot,
+            base,
+            entries: Vec::new(),
+            applied,
+        })
     };
     // Voter 3 is empty and the others have no cached entries, so it needs a snapshot.
     let mut voters = [caught_up(1), caught_up(2), machine(3, &THREE)];
@@ -151,12 +163,13 @@ fn replication_resumes_after_a_lost_snapshot_response() {
     for tick in 0..200 {
         voters.iter_mut().for_each(|voter| voter.tick(Instant(tick * 50_000_000)));
         loop {
-            let sent: Vec<Message> = voters.iter_mut().flat_map(|voter| process_ready(voter).0).collect();
+            let sent: Vec<RaftMessage> = voters.iter_mut().flat_map(|voter| process_ready(voter).0).collect();
             if sent.is_empty() {
                 break;
             }
             for message in sent {
-                let is_response = message.from == VoterId(3) && matches!(message.body, Body::Appended { .. });
+                let is_response = message.from == VoterId(3)
+                    && matches!(message.body, RaftMessageBody::AppendAccepted { .. });
                 if is_response && lost == 0 {
                     lost += 1;
                     continue;
@@ -175,22 +188,22 @@ fn replication_resumes_after_a_lost_snapshot_response() {
 fn messages_that_would_make_raft_panic_are_rejected() {
     let mut voter = machine(2, &THREE);
     let mut deliver = |from: u64, to: u64, term, body| {
-        voter.step(Message { from: VoterId(from), to: VoterId(to), term, body })
+        voter.step(RaftMessage { from: VoterId(from), to: VoterId(to), term, body })
     };
     let entry = |index, term| EncodedEntry { position: position(index, term), records: encode_records(&[]) };
-    let append = |before, entries| Body::Append { before, committed: 9, entries };
-    let heartbeat = |committed| Body::Heartbeat { committed };
-    assert_eq!(deliver(1, 2, 1, heartbeat(7)), Err(Refused::Lost { committed: 7, end: 0 }));
-    assert!(matches!(deliver(2, 2, 1, heartbeat(0)), Err(Refused::Misdirected { .. })));
-    assert!(matches!(deliver(1, 3, 1, heartbeat(0)), Err(Refused::Misdirected { .. })));
-    let invalid = Err(Refused::Nonsense { from: VoterId(1) });
+    let append = |before, entries| RaftMessageBody::Append { before, committed: 9, entries };
+    let heartbeat = |committed| RaftMessageBody::Heartbeat { committed };
+    assert_eq!(deliver(1, 2, 1, heartbeat(7)), Err(RaftMessageError::EntriesLost { committed: 7, end: 0 }));
+    assert!(matches!(deliver(2, 2, 1, heartbeat(0)), Err(RaftMessageError::Misdirected { .. })));
+    assert!(matches!(deliver(1, 3, 1, heartbeat(0)), Err(RaftMessageError::Misdirected { .. })));
+    let invalid = Err(RaftMessageError::InvalidPosition { from: VoterId(1) });
     assert_eq!(deliver(1, 2, 0, heartbeat(0)), invalid, "term 0 is invalid");
     assert_eq!(deliver(1, 2, u64::MAX, heartbeat(0)), invalid);
     assert_eq!(deliver(1, 2, 1, append(position(5, 0), vec![entry(6, 1)])), invalid);
     assert_eq!(deliver(1, 2, 1, append(position(0, 0), vec![entry(2, 1)])), invalid);
     assert_eq!(deliver(1, 2, 1, append(position(0, 0), vec![entry(1, 2)])), invalid);
-    let vote = Body::Vote { election: Election::Term, is_granted: true };
-    assert_eq!(deliver(9, 2, 1, vote), Err(Refused::Stranger { from: VoterId(9) }));
+    let vote = RaftMessageBody::Vote { election: ElectionKind::Regular, is_granted: true };
+    assert_eq!(deliver(9, 2, 1, vote), Err(RaftMessageError::UnknownVoter { from: VoterId(9) }));
     assert_eq!(deliver(1, 2, 1, append(position(0, 0), vec![entry(1, 1)])), Ok(()));
 }
 
@@ -199,17 +212,18 @@ fn a_voter_with_an_unwritten_snapshot_starts_no_election() {
     let mut voter = machine(2, &THREE);
     let mut image = Image::default();
     image.advance(position(5, 1));
-    let mut deliver = |body| voter.step(Message { from: VoterId(1), to: VoterId(2), term: 3, body });
-    let snapshot = Body::Snapshot { position: position(5, 1), image: encode_snapshot(&image).into() };
+    let mut deliver = |body| voter.step(RaftMessage { from: VoterId(1), to: VoterId(2), term: 3, body });
+    let snapshot =
+        RaftMessageBody::Snapshot { position: position(5, 1), image: encode_snapshot(&image).into() };
     assert_eq!(deliver(snapshot), Ok(()));
-    assert_eq!(deliver(Body::TimeoutNow), Err(Refused::Busy));
+    assert_eq!(deliver(RaftMessageBody::TimeoutNow), Err(RaftMessageError::WritePending));
     let mut role_after = |ticks: std::ops::Range<u64>| {
         ticks.for_each(|tick| voter.tick(Instant(tick * 50_000_000)));
         let role = voter.status().role;
         process_ready(&mut voter);
         role
     };
-    assert_eq!([role_after(0..100), role_after(100..200)], [Role::Follower, Role::Candidate]);
+    assert_eq!([role_after(0..100), role_after(100..200)], [RaftRole::Follower, RaftRole::Candidate]);
 }
 
 fn numbers() -> impl Strategy<Value = u64> {
@@ -220,38 +234,38 @@ fn positions() -> impl Strategy<Value = Position> {
     (numbers(), numbers()).prop_map(|(index, term)| Position { index, term })
 }
 
-fn bodies() -> impl Strategy<Value = Body> {
+fn bodies() -> impl Strategy<Value = RaftMessageBody> {
     let entries = (positions(), numbers(), vec(0..3u64, 0..4)).prop_map(|(before, committed, terms)| {
         let mut last = before;
         let entries = terms.into_iter().map(|more| {
             last = position(last.index.wrapping_add(1), last.term.wrapping_add(more));
             EncodedEntry { position: last, records: encode_records(&change("x")) }
         });
-        Body::Append { before, committed, entries: entries.collect() }
+        RaftMessageBody::Append { before, committed, entries: entries.collect() }
     });
     let snapshots = positions().prop_map(|position| {
         let mut image = Image::default();
         image.advance(position);
-        Body::Snapshot { position, image: encode_snapshot(&image).into() }
+        RaftMessageBody::Snapshot { position, image: encode_snapshot(&image).into() }
     });
-    let elections = || select(vec![Election::Pre, Election::Term, Election::Transfer]);
+    let elections = || select(vec![ElectionKind::PreVote, ElectionKind::Regular, ElectionKind::Transfer]);
     prop_oneof![
         4 => entries,
-        2 => numbers().prop_map(|through| Body::Appended { through }),
-        1 => (numbers(), positions()).prop_map(|(before, hint)| Body::Parted { before, hint }),
-        2 => numbers().prop_map(|committed| Body::Heartbeat { committed }),
-        1 => Just(Body::HeartbeatAnswer),
-        2 => (elections(), positions()).prop_map(|(election, last)| Body::VoteRequest { election, last }),
+        2 => numbers().prop_map(|through| RaftMessageBody::AppendAccepted { through }),
+        1 => (numbers(), positions()).prop_map(|(before, hint)| RaftMessageBody::AppendRejected { before, hint }),
+        2 => numbers().prop_map(|committed| RaftMessageBody::Heartbeat { committed }),
+        1 => Just(RaftMessageBody::HeartbeatResponse),
+        2 => (elections(), positions()).prop_map(|(election, last)| RaftMessageBody::VoteRequest { election, last }),
         3 => (elections(), any::<bool>())
-            .prop_map(|(election, is_granted)| Body::Vote { election, is_granted }),
+            .prop_map(|(election, is_granted)| RaftMessageBody::Vote { election, is_granted }),
         1 => snapshots,
-        1 => Just(Body::TimeoutNow),
+        1 => Just(RaftMessageBody::TimeoutNow),
     ]
 }
 
 #[derive(Clone, Debug)]
 enum Event {
-    Received(Message),
+    Received(RaftMessage),
     Ticks(u64),
     Proposed,
     Processed,
@@ -261,7 +275,7 @@ enum Event {
 
 fn events() -> impl Strategy<Value = Event> {
     let message = (0..5u64, numbers(), bodies()).prop_map(|(from, term, body)| {
-        Event::Received(Message { from: VoterId(from), to: VoterId(2), term, body })
+        Event::Received(RaftMessage { from: VoterId(from), to: VoterId(2), term, body })
     });
     prop_oneof![
         12 => message,
@@ -284,7 +298,7 @@ proptest! {
         for event in events {
             match event {
                 Event::Received(message) => {
-                    prop_assert_eq!(Message::decode(&message.encode()), Ok(message.clone()));
+                    prop_assert_eq!(RaftMessage::decode(&message.encode()), Ok(message.clone()));
                     let _ = machine.step(message);
                 }
                 Event::Ticks(ticks) => {
@@ -296,7 +310,7 @@ proptest! {
                 Event::Proposed => drop(machine.propose(&change("y"))),
                 Event::Processed => drop(process_ready(&mut machine)),
                 Event::Failed => {
-                    if machine.work().is_some() {
+                    if machine.take_work().is_some() {
                         machine.restart();
                     }
                 }
@@ -307,20 +321,20 @@ proptest! {
 
     #[test]
     fn truncated_or_padded_messages_are_rejected(body in bodies(), length in any::<prop::sample::Index>()) {
-        let message = Message { from: VoterId(1), to: VoterId(2), term: 3, body };
+        let message = RaftMessage { from: VoterId(1), to: VoterId(2), term: 3, body };
         let bytes = message.encode();
         let longer = [bytes.as_slice(), &[0]].concat();
-        prop_assert!(Message::decode(&bytes[..length.index(bytes.len())]).is_err());
-        prop_assert!(Message::decode(&longer).is_err());
+        prop_assert!(RaftMessage::decode(&bytes[..length.index(bytes.len())]).is_err());
+        prop_assert!(RaftMessage::decode(&longer).is_err());
     }
 }
 
 /// Delivers messages between two of three voters until both are silent.
-fn exchange(voters: &mut [Machine; 2], mut messages: Vec<Message>) {
+fn exchange(voters: &mut [RaftMachine; 2], mut messages: Vec<RaftMessage>) {
     while !messages.is_empty() {
         for message in std::mem::take(&mut messages) {
             if let Some(voter) = voters.get_mut(message.to.0 as usize - 1) {
-                assert!(matches!(voter.step(message), Ok(()) | Err(Refused::Lost { .. })));
+                assert!(matches!(voter.step(message), Ok(()) | Err(RaftMessageError::EntriesLost { .. })));
                 messages.extend(process_ready(voter).0);
             }
         }
@@ -340,10 +354,10 @@ fn a_leader_resends_entries_that_a_rolled_back_follower_had_acknowledged() {
 }
 
 /// Leader `term` sends its first entry to voter 2.
-fn first_entry(term: u64, committed: u64) -> Message {
+fn first_entry(term: u64, committed: u64) -> RaftMessage {
     let entries = vec![EncodedEntry { position: position(1, term), records: encode_records(&[]) }];
-    let body = Body::Append { before: position(0, 0), committed, entries };
-    Message { from: VoterId(term), to: VoterId(2), term, body }
+    let body = RaftMessageBody::Append { before: position(0, 0), committed, entries };
+    RaftMessage { from: VoterId(term), to: VoterId(2), term, body }
 }
 
 #[test]
@@ -351,7 +365,9 @@ fn a_heartbeat_does_not_commit_an_entry_that_a_rolled_back_follower_got_from_ano
     let mut voter = machine(2, &THREE);
     voter.step(first_entry(1, 0)).unwrap();
     process_ready(&mut voter);
-    voter.step(Message { body: Body::Heartbeat { committed: 1 }, ..first_entry(3, 0) }).unwrap();
+    voter
+        .step(RaftMessage { body: RaftMessageBody::Heartbeat { committed: 1 }, ..first_entry(3, 0) })
+        .unwrap();
     assert_eq!(process_ready(&mut voter).1, []);
 }
 
@@ -360,5 +376,5 @@ fn a_rolled_back_leader_gets_no_acknowledgement_for_an_entry_that_contradicts_a_
     let mut voter = machine(2, &THREE);
     voter.step(first_entry(1, 1)).unwrap();
     process_ready(&mut voter);
-    assert_eq!(voter.step(first_entry(3, 0)), Err(Refused::Diverged { index: 1 }));
+    assert_eq!(voter.step(first_entry(3, 0)), Err(RaftMessageError::Diverged { index: 1 }));
 }

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::guard::Refused;
-use super::machine::{Machine, QuorumStatus, Start, Work};
-use super::message::Message;
+use super::guard::RaftMessageError;
+use super::machine::{QuorumStatus, RaftInitialState, RaftMachine, RaftWork};
+use super::message::RaftMessage;
 use crate::base::{Bug, Instant, TopicId, VoterId, planted};
 use crate::io::{Disk, DiskError};
 use crate::metadata::storage::FRAME_BYTES_MAX;
@@ -14,75 +14,75 @@ use crate::metadata::{
 };
 
 /// Bytes reserved in a log frame for its header, the proposed entry's position and a new leader's empty first entry.
-const FRAME_ROOM: usize = 256;
+const FRAME_OVERHEAD_BYTES: usize = 256;
 
 /// An uncommitted entry that this voter proposed, with the image that results from applying the log through it.
-struct Planned {
+struct PendingEntry {
     position: Position,
     image: Image,
 }
 
 /// The outcome of a metadata change that this voter proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum ProposalOutcome {
     /// The change is committed.
-    Made,
+    Committed,
     /// The change will never be committed.
-    Void,
+    Discarded,
     /// This voter cannot determine whether the change was or will be committed.
     InDoubt,
 }
 
 /// The reason a voter set change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NotChanged {
+pub enum VoterChangeError {
     /// The request must go to the active controller.
     #[error("this broker is not the active controller")]
     NotLeader,
     /// An earlier change is in progress. It completes soon unless a majority is unreachable.
     #[error("another voter set change is in progress; retry when it completes")]
-    Underway,
+    InProgress,
     /// The change removes the leader, which has started a leadership transfer. Retry on the next leader.
     #[error(
         "the active controller is transferring leadership before it can be removed as a voter; retry shortly"
     )]
-    Leads,
+    RemovesLeader,
     /// The voter set is empty, is too large, or lists a broker twice.
     #[error("the metadata quorum must have 1 to {VOTERS_MAX} voters, each on a different broker")]
-    Unfit,
+    InvalidVoterSet,
 }
 
 /// A voter of the metadata quorum, with its log. Call [`Voter::process_ready`] after each tick, message or proposal.
 pub struct Voter<D: Disk> {
     pub(super) own: ReplicaKey,
-    pub(super) machine: Machine,
+    pub(super) machine: RaftMachine,
     pub(super) log: MetadataLog<D>,
     /// The bootstrap voters, which apply until the metadata contains a voter set.
-    pub(super) founders: Vec<ReplicaKey>,
+    pub(super) bootstrap_voters: Vec<ReplicaKey>,
     /// The current voters, including outgoing ones.
     voters: Vec<ReplicaKey>,
     /// Whether the ballot file makes this broker the sole voter after a restart.
-    pub(super) is_written_alone: bool,
+    pub(super) is_sole_voter_on_disk: bool,
     pub(super) image: Image,
     /// The latest image that would still be known as committed after a restart.
-    pub(super) certain: Image,
+    pub(super) durable_image: Image,
     /// This voter's proposals that follow `image`, in log order.
-    planned: VecDeque<Planned>,
+    proposals: VecDeque<PendingEntry>,
     /// Outcomes of finished proposals that the caller has not taken yet.
-    outcomes: Vec<(Position, Outcome)>,
+    outcomes: Vec<(Position, ProposalOutcome)>,
     pub(super) deleted: Vec<TopicId>,
 }
 
 /// Creates a Raft state machine from the durable entries after `base` and the image applied so far.
-pub(super) fn start(
+pub(super) fn start_machine(
     own: ReplicaKey,
     founders: &[ReplicaKey],
     ballot: Ballot,
     (base, entries): (Position, Vec<EncodedEntry>),
     applied: &Image,
-) -> Machine {
+) -> RaftMachine {
     let (id, voters) = (own.voter(), founders.iter().map(ReplicaKey::voter).collect());
-    Machine::new(Start { id, voters, ballot, base, entries, applied: applied.clone() })
+    RaftMachine::new(RaftInitialState { id, voters, ballot, base, entries, applied: applied.clone() })
 }
 
 impl<D: Disk> Voter<D> {
@@ -134,15 +134,15 @@ impl<D: Disk> Voter<D> {
         deleted.retain(|&id| image.topic_by_id(id).is_none());
         let entries = recovered.entries.iter().map(Entry::encode).collect();
         let ballot = Ballot { committed: image.position().index, ..ballot };
-        let machine = start(own, &voters, ballot, (base, entries), &image);
-        Ok(Voter::over((own, voters), log, machine, image, deleted))
+        let machine = start_machine(own, &voters, ballot, (base, entries), &image);
+        Ok(Voter::from_parts((own, voters), log, machine, image, deleted))
     }
 
     /// Creates a voter from the voter list in its ballot file and a state machine that has applied `image`.
-    pub(super) fn over(
+    pub(super) fn from_parts(
         (own, founders): (ReplicaKey, Vec<ReplicaKey>),
         log: MetadataLog<D>,
-        machine: Machine,
+        machine: RaftMachine,
         image: Image,
         deleted: Vec<TopicId>,
     ) -> Voter<D> {
@@ -150,16 +150,16 @@ impl<D: Disk> Voter<D> {
             own,
             machine,
             log,
-            is_written_alone: founders == [own],
-            founders,
+            is_sole_voter_on_disk: founders == [own],
+            bootstrap_voters: founders,
             voters: Vec::new(),
-            certain: image.clone(),
+            durable_image: image.clone(),
             image,
-            planned: VecDeque::new(),
+            proposals: VecDeque::new(),
             outcomes: Vec::new(),
             deleted,
         };
-        voter.note_voters();
+        voter.refresh_voters();
         voter
     }
 
@@ -172,20 +172,20 @@ impl<D: Disk> Voter<D> {
     /// The metadata that would still be known as committed after a restart. Acting on a newer image risks data loss,
     /// because startup discards state that no committed entry refers to.
     #[must_use]
-    pub fn certain(&self) -> &Image {
-        &self.certain
+    pub fn durable_image(&self) -> &Image {
+        &self.durable_image
     }
 
     /// The committed entries following `after`, or `None` if they are not all cached.
     #[must_use]
-    pub fn committed_behind(&self, after: Position) -> Option<Vec<EncodedEntry>> {
-        let committed = self.certain.position().index;
+    pub fn committed_after(&self, after: Position) -> Option<Vec<EncodedEntry>> {
+        let committed = self.durable_image.position().index;
         self.machine
             .written_between(after, if planted(Bug::SendUncommittedMetadata) { u64::MAX } else { committed })
     }
 
     /// Takes the outcomes of the proposals that have finished since the last call.
-    pub fn take_outcomes(&mut self) -> Vec<(Position, Outcome)> {
+    pub fn take_outcomes(&mut self) -> Vec<(Position, ProposalOutcome)> {
         std::mem::take(&mut self.outcomes)
     }
 
@@ -215,8 +215,8 @@ impl<D: Disk> Voter<D> {
     }
 
     /// Updates the cached voter list from the image.
-    pub(super) fn note_voters(&mut self) {
-        self.voters = self.image.voters().map_or_else(|| self.founders.clone(), VoterSet::all);
+    pub(super) fn refresh_voters(&mut self) {
+        self.voters = self.image.voters().map_or_else(|| self.bootstrap_voters.clone(), VoterSet::all);
     }
 
     /// The quorum as this voter sees it.
@@ -227,21 +227,21 @@ impl<D: Disk> Voter<D> {
 
     /// When [`Voter::tick`] should next be called. Returns `None` for a sole voter, which needs no timers.
     #[must_use]
-    pub fn due(&self) -> Option<Instant> {
-        self.machine.due()
+    pub fn next_tick(&self) -> Option<Instant> {
+        self.machine.next_tick()
     }
 
     /// Advances the Raft timers to `now`, and continues any voter set change in progress.
     pub fn tick(&mut self, now: Instant) {
         self.machine.tick(now);
-        self.end_change();
+        self.finish_voter_change();
     }
 
     /// Processes a message from another voter.
     ///
     /// # Errors
     /// See [`RaftMessageError`].
-    pub fn step(&mut self, message: Message) -> Result<(), Refused> {
+    pub fn step(&mut self, message: RaftMessage) -> Result<(), RaftMessageError> {
         self.machine.step(message)
     }
 
@@ -256,14 +256,14 @@ impl<D: Disk> Voter<D> {
     }
 
     /// Starts a leadership transfer to another voter, for example before a shutdown.
-    pub fn transfer(&mut self) {
-        self.machine.transfer();
+    pub fn transfer_leadership(&mut self) {
+        self.machine.transfer_leadership();
     }
 
     /// Proposes `records` as one atomic entry and returns its position. They are committed once [`Voter::image`]
     /// reaches that index in the same term. A different term at that index means that they were discarded.
     ///
-    /// A voter set record must be proposed on its own, and is passed to [`Voter::change_voters`].
+    /// A voter set record must be proposed on its own, and is passed to [`Voter::apply_voter_change`].
     ///
     /// # Errors
     /// The records conflict with earlier entries or are too large, or this voter is not the leader. Nothing is
@@ -275,38 +275,40 @@ impl<D: Disk> Voter<D> {
         if let [MetadataRecord::VotersChanged { set }] = records {
             let changed = self.change_voters(&set.voters);
             return changed.map_err(|error| match error {
-                NotChanged::Unfit => ApplyError::Voters.into(),
+                VoterChangeError::InvalidVoterSet => ApplyError::Voters.into(),
                 // `NotLeader` makes the caller retry, by which time the change has finished or the leader has moved.
-                NotChanged::NotLeader | NotChanged::Underway | NotChanged::Leads => AppendError::NotLeader,
+                VoterChangeError::NotLeader
+                | VoterChangeError::InProgress
+                | VoterChangeError::RemovesLeader => AppendError::NotLeader,
             });
         }
-        let mut image = self.newest()?;
+        let mut image = self.log_end_image()?;
         for record in records {
             image.apply(record)?;
         }
-        let bytes = encode_records(records).len() + FRAME_ROOM;
+        let bytes = encode_records(records).len() + FRAME_OVERHEAD_BYTES;
         if bytes > FRAME_BYTES_MAX {
             return Err(AppendError::TooLarge { bytes });
         }
         let position = self.machine.propose(records).ok_or(AppendError::NotLeader)?;
-        self.plan(position, image);
+        self.track_proposal(position, image);
         Ok(position)
     }
 
     /// Tracks a pending proposal together with the image that it produces.
-    pub(super) fn plan(&mut self, position: Position, mut image: Image) {
+    pub(super) fn track_proposal(&mut self, position: Position, mut image: Image) {
         image.advance(position);
-        self.planned.push_back(Planned { position, image });
+        self.proposals.push_back(PendingEntry { position, image });
     }
 
     /// The image that results from applying the whole log, including uncommitted entries.
     ///
     /// Proposals are validated against this image. Committing an entry also commits all earlier ones, including those
     /// of previous leaders, and a committed record that cannot be applied would stop every voter.
-    pub(crate) fn newest(&self) -> Result<Image, ApplyError> {
+    pub(crate) fn log_end_image(&self) -> Result<Image, ApplyError> {
         let last = self.machine.last();
         // By Raft's log matching property, an equal last position means that the whole log is unchanged.
-        if let Some(planned) = self.planned.back().filter(|planned| planned.position == last) {
+        if let Some(planned) = self.proposals.back().filter(|planned| planned.position == last) {
             return Ok(planned.image.clone());
         }
         let mut image = self.image.clone();
@@ -326,85 +328,86 @@ impl<D: Disk> Voter<D> {
     /// # Errors
     /// See [`VoterError`]. After a failed write the voter continues as if it had restarted. It loses leadership unless
     /// it is the sole voter, and its pending proposals are in doubt.
-    pub async fn settle(&mut self, mut send: impl FnMut(Message)) -> Result<(), VoterError> {
-        while let Some(mut work) = self.machine.work() {
+    pub async fn process_ready(&mut self, mut send: impl FnMut(RaftMessage)) -> Result<(), VoterError> {
+        while let Some(mut work) = self.machine.take_work() {
             work.messages.drain(..).for_each(&mut send);
-            let deferred = std::mem::take(&mut work.answers);
+            let deferred = std::mem::take(&mut work.messages_after_write);
             if let Err(error) = self.write(work).await {
-                self.forget_planned();
+                self.abandon_proposals();
                 self.machine.restart();
                 return Err(error.into());
             }
             deferred.into_iter().for_each(&mut send);
-            let committed = self.machine.stored();
+            let committed = self.machine.finish_work();
             if committed.is_empty() {
                 continue;
             }
             for entry in &committed {
                 self.apply(entry)?;
                 if entry.changes_voters() {
-                    self.machine.applied(self.image.clone());
-                    self.machine.change_voters();
-                    self.note_voters();
+                    self.machine.set_applied(self.image.clone());
+                    self.machine.apply_voter_change();
+                    self.refresh_voters();
                 }
             }
-            self.machine.applied(self.image.clone());
+            self.machine.set_applied(self.image.clone());
         }
-        self.vouch().await
+        self.persist_commit_index().await
     }
 
     /// Persists the commit index so that it survives a restart. For a sole voter, the log end already implies it.
-    async fn vouch(&mut self) -> Result<(), VoterError> {
+    async fn persist_commit_index(&mut self) -> Result<(), VoterError> {
         let index = self.image.position().index;
-        if index == self.certain.position().index {
+        if index == self.durable_image.position().index {
             return Ok(());
         }
         let ballot = Ballot { committed: index, ..self.machine.ballot() };
-        if !self.machine.is_alone() || !self.is_written_alone {
+        if !self.machine.is_sole_voter() || !self.is_sole_voter_on_disk {
             self.write_ballot(&ballot).await?;
         } else if self.image.sessions().len() > 1 {
             // Lets recovery detect the loss of entries that observers have. The change is committed even if this fails.
             let _ = self.write_ballot(&ballot).await;
         }
-        self.certain = self.image.clone();
+        self.durable_image = self.image.clone();
         Ok(())
     }
 
     pub(super) async fn write_ballot(&mut self, ballot: &Ballot) -> Result<(), AppendError> {
         self.log.write_ballot(ballot, &self.voters).await?;
-        self.is_written_alone = self.voters == [self.own];
+        self.is_sole_voter_on_disk = self.voters == [self.own];
         Ok(())
     }
 
-    pub(super) fn forget_planned(&mut self) {
-        self.outcomes.extend(self.planned.drain(..).map(|planned| (planned.position, Outcome::InDoubt)));
+    pub(super) fn abandon_proposals(&mut self) {
+        self.outcomes
+            .extend(self.proposals.drain(..).map(|planned| (planned.position, ProposalOutcome::InDoubt)));
     }
 
-    async fn write(&mut self, work: Work) -> Result<(), AppendError> {
+    async fn write(&mut self, work: RaftWork) -> Result<(), AppendError> {
         if let Some(ballot) = work.ballot.as_ref().filter(|_| !planted(Bug::ForgetVote)) {
             self.write_ballot(ballot).await?;
         }
         if let Some(image) = work.snapshot {
             self.log.install(&image).await?;
-            self.forget_planned();
+            self.abandon_proposals();
             self.image = image;
-            self.note_voters();
+            self.refresh_voters();
         }
         if work.entries.is_empty() {
             return Ok(());
         }
-        let unapplied = self.machine.written_behind(self.image.position().index);
+        let unapplied = self.machine.written_after(self.image.position().index);
         self.log.write(&work.entries, &self.image, &unapplied).await
     }
 
     fn apply(&mut self, entry: &EncodedEntry) -> Result<(), VoterError> {
-        while let Some(planned) = self.planned.pop_front_if(|p| p.position.index <= entry.position.index) {
+        while let Some(planned) = self.proposals.pop_front_if(|p| p.position.index <= entry.position.index) {
             if planned.position == entry.position {
-                self.outcomes.push((planned.position, Outcome::Made));
+                self.outcomes.push((planned.position, ProposalOutcome::Committed));
                 self.image = planned.image;
                 return Ok(());
             }
-            self.outcomes.push((planned.position, Outcome::Void));
+            self.outcomes.push((planned.position, ProposalOutcome::Discarded));
         }
         let entry = entry.decode().expect("the entry was validated on receipt");
         apply(&mut self.image, &entry).map_err(VoterError::Apply)
@@ -422,9 +425,9 @@ impl<D: Disk> Voter<D> {
         if records.is_empty() {
             return Ok(self.image.clone());
         }
-        assert!(self.machine.is_alone(), "a direct append requires a sole voter");
+        assert!(self.machine.is_sole_voter(), "a direct append requires a sole voter");
         let position = self.propose(records)?;
-        match self.settle(|message| unreachable!("a sole voter tried to send {message:?}")).await {
+        match self.process_ready(|message| unreachable!("a sole voter tried to send {message:?}")).await {
             Ok(()) => {}
             Err(VoterError::Write(error)) => return Err(error),
             Err(VoterError::Apply(error)) => unreachable!("validated records failed to apply: {error}"),
@@ -439,7 +442,7 @@ impl<D: Disk> Voter<D> {
     /// # Errors
     /// An I/O error occurred. The old log file remains in use.
     pub async fn snapshot(&mut self) -> Result<(), DiskError> {
-        let unapplied = self.machine.written_behind(self.image.position().index);
+        let unapplied = self.machine.written_after(self.image.position().index);
         self.log.snapshot(&self.image, &unapplied).await
     }
 }

@@ -1,6 +1,6 @@
 //! Decides whether the leader's batches can be appended to a follower's log that ends at the request's start offset.
 
-use super::copies::{Copy, Tombstones};
+use super::messages::{ReplicatePartition, Tombstones};
 use crate::base::{Bug, Offset, planted};
 use crate::record::BatchHeader;
 
@@ -20,7 +20,7 @@ impl Continuity {
     /// Classifies a request. `is_copied_from_leader` says whether the follower's whole log came from this leader in
     /// this epoch, in which case the leader has kept every tombstone and marker that the follower needs.
     #[must_use]
-    pub fn of(request: &Copy, is_copied_from_leader: impl FnOnce() -> bool) -> Continuity {
+    pub fn of(request: &ReplicatePartition, is_copied_from_leader: impl FnOnce() -> bool) -> Continuity {
         let Some(first) = BatchHeader::peek(&request.records) else { return Continuity::Append };
         let base = first.base_offset();
         let overlaps = (Offset::ZERO..request.from).contains(&base)
@@ -40,7 +40,7 @@ impl Continuity {
 }
 
 /// Whether compaction removed any record from the offsets that the request covers.
-fn skips_offsets(request: &Copy) -> bool {
+fn skips_offsets(request: &ReplicatePartition) -> bool {
     let (mut rest, mut next) = (&request.records[..], request.from);
     while let Some(header) = BatchHeader::peek(rest) {
         if header.base_offset() > next || header.is_compacted() {
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
     use crate::base::{LeaderEpoch, PartitionKey, TopicId};
     use crate::record::{BatchBuilder, Codec, gap_batch};
-    use crate::replica::Manner;
+    use crate::replica::ReplicateMode;
 
     const EPOCH: LeaderEpoch = LeaderEpoch(1);
 
@@ -87,13 +87,13 @@ mod tests {
             (vec![gap(8, 12)], Complete, false, Rebuild),
         ];
         for (case, (batches, tombstones, is_copied, expected)) in cases.into_iter().enumerate() {
-            let request = Copy {
+            let request = ReplicatePartition {
                 key: PartitionKey { topic: TopicId::ZERO, index: 0 },
                 epoch: EPOCH,
-                turn: 0,
-                manner: Manner::Follow,
+                attempt: 0,
+                mode: ReplicateMode::Append,
                 from: Offset(10),
-                before: EPOCH,
+                previous_epoch: EPOCH,
                 high_watermark: Offset(20),
                 log_start: Offset(5),
                 tombstones,

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::copies::Manner;
+use super::messages::ReplicateMode;
 use crate::base::{CoreId, Instant, NodeId, Offset};
 
 /// An ISR join that takes longer than this is abandoned, because the joining follower holds back the high watermark.
-pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leader's view of one follower replica.
 #[derive(Clone, Debug)]
@@ -17,31 +17,31 @@ pub(super) struct Follower {
     pub(super) core: CoreId,
     /// The registered incarnation of its broker.
     pub(super) incarnation: Option<Uuid>,
-    pub(super) turn: u32,
+    pub(super) attempt: u32,
     /// The start offset of the next request.
     pub(super) next: Offset,
-    pub(super) manner: Manner,
+    pub(super) mode: ReplicateMode,
     /// A probe has confirmed that the follower's log matches, so it will end at `next` once in-flight requests arrive.
-    pub(super) is_known: bool,
+    pub(super) is_matched: bool,
     /// A probe is in flight. No batches are sent until its response arrives.
-    pub(super) asked: bool,
+    pub(super) is_probing: bool,
     /// The follower refused a request and is sent nothing until this time.
-    pub(super) rests: Option<Instant>,
+    pub(super) backoff_until: Option<Instant>,
     /// The length of the most recent backoff.
-    pub(super) rest: Duration,
+    pub(super) backoff: Duration,
     /// The durable log end offset that the follower reported, or `None` before its first acknowledgement.
-    pub(super) has: Option<Offset>,
+    pub(super) durable_end: Option<Offset>,
     /// The last time at which the follower had the leader's whole log.
-    pub(super) caught_up: Option<Instant>,
+    pub(super) caught_up_at: Option<Instant>,
     /// A time and the leader's log end at that time. On reaching the offset, the follower counts as
     /// caught up as of then.
-    pub(super) mark: (Instant, Offset),
+    pub(super) catch_up_target: (Instant, Offset),
     /// When the follower started to join the ISR. While this is set, the high watermark waits for the follower.
-    pub(super) held: Option<Instant>,
+    pub(super) joining_since: Option<Instant>,
     /// The log start offset and high watermark that were last announced to the follower.
-    pub(super) heard: (Offset, Offset),
+    pub(super) announced: (Offset, Offset),
     /// The follower has acknowledged deleting all records below this offset.
-    pub(super) starts: Offset,
+    pub(super) log_start: Offset,
 }
 
 impl Follower {
@@ -58,30 +58,30 @@ impl Follower {
             node,
             core,
             incarnation: None,
-            turn: attempt,
+            attempt,
             next,
-            manner: Manner::Follow,
-            is_known: false,
-            asked: false,
-            rests: None,
-            rest: Duration::ZERO,
-            has: None,
-            caught_up: None,
-            mark: catch_up_target,
-            held: None,
-            heard: (Offset::ZERO, Offset::ZERO),
-            starts: Offset::ZERO,
+            mode: ReplicateMode::Append,
+            is_matched: false,
+            is_probing: false,
+            backoff_until: None,
+            backoff: Duration::ZERO,
+            durable_end: None,
+            caught_up_at: None,
+            catch_up_target,
+            joining_since: None,
+            announced: (Offset::ZERO, Offset::ZERO),
+            log_start: Offset::ZERO,
         }
     }
 
     /// Ignores the responses in flight, and asks the follower where its log ends.
     pub(super) fn probe_again(&mut self) {
-        self.turn = self.turn.wrapping_add(1);
-        (self.is_known, self.asked, self.manner) = (false, false, Manner::Follow);
+        self.attempt = self.attempt.wrapping_add(1);
+        (self.is_matched, self.is_probing, self.mode) = (false, false, ReplicateMode::Append);
     }
 
     /// Whether the follower was caught up recently enough to continue joining the ISR.
-    pub(super) fn joins(&self, now: Instant) -> bool {
-        self.caught_up.is_some_and(|at| now.since(at) <= JOINED_WITHIN)
+    pub(super) fn can_join(&self, now: Instant) -> bool {
+        self.caught_up_at.is_some_and(|at| now.since(at) <= JOIN_TIMEOUT)
     }
 }

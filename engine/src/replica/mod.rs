@@ -16,21 +16,24 @@
 //! ISR or joining it. A replica joins the ISR only when it has every record below the high watermark.
 
 mod continuity;
-mod copies;
 mod follower_state;
-mod lacks;
-mod led;
-mod packing;
+mod leader_state;
+mod messages;
+mod repair_messages;
 mod repair_tracker;
+mod request_builder;
 #[cfg(test)]
 mod tests;
 mod verification;
 
 pub use continuity::Continuity;
-pub use copies::{COPY_BYTES_MAX, Copied, Copies, Copy, Manner, Told, Tombstones, What};
-pub(crate) use copies::{put_key, take_key, take_offset};
-pub use lacks::{Given, Lack};
-pub use led::{Led, MissingRecords, Need};
-pub use packing::{Lent, Packed, Packing};
+pub use leader_state::{LeaderState, MissingRecords, ReplicatePlan};
+pub use messages::{
+    ENTRY_HEADER_BYTES_MAX, ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest,
+    ReplicateResponse, ReplicateResult, Tombstones,
+};
+pub(crate) use messages::{put_key, take_key, take_offset};
+pub use repair_messages::{RepairRequest, RepairResponse};
 pub(crate) use repair_tracker::RepairTracker;
+pub use request_builder::{LentBuffers, ReplicateRequestBuilder, ReplicatedBytes};
 pub use verification::{LogCondition, VerifyLogRequest, VerifyLogResponse};

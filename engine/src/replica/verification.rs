@@ -5,7 +5,7 @@
 //! | request | topic uuid · i32 partition · i32 leader epoch · i64 first corrupt offset · i64 high watermark |
 //! | response | u8 condition (0 intact, 1 has the range, 2 lacks the range) · the request |
 
-use super::copies::{put_key, take_key, take_offset};
+use super::messages::{put_key, take_key, take_offset};
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
 use crate::metadata::bytes::{Malformed, Reader};
 

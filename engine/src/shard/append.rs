@@ -2,37 +2,37 @@
 
 use std::time::Duration;
 
-use super::large::Large;
+use super::large::LargeBatch;
 use super::settings::ShardSettings;
 use super::state::{Shard, State};
 use super::ticket::Ticket;
 use crate::base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, buggify};
 use crate::io::{BLOCK, Disk, IO_BYTES_MAX, WRITER_SHARE};
-use crate::journal::{BatchPlace, FRAME_BYTES_MAX};
+use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::log::ProducerTable;
 use crate::log::producers::{ProducerError, Verdict};
 use crate::partition::assignment::Role;
-use crate::partition::hosted::Rest;
+use crate::partition::hosted::QuiesceState;
 use crate::record::{BatchHeader, EndMarker, HEADER_BYTES};
-use crate::shard::health::space::Purpose;
-use crate::shard::reads::room::READ_ROOM_SHARE;
+use crate::shard::health::space::AppendPurpose;
+use crate::shard::reads::read_budget::READ_HEADROOM_SHARE;
 
 /// The open frame accepts batches up to this many bytes, because a longer write would delay all its acknowledgements. A
 /// single larger batch still gets a frame of its own.
 pub(super) const FRAME_BYTES_TARGET: usize = 2 * 1024 * 1024;
 
 /// The most buffer space that a frame needs for an extent's entry header and its unaligned head and tail.
-const ENDS_BYTES: usize = 4 * BLOCK;
+const EXTENT_OVERHEAD_BYTES: usize = 4 * BLOCK;
 
 /// Batches above this size, or too large for the buffer pool, are allocated outside the pool, one at a time. In the
 /// pool they would starve other appends and reads.
 const POOLED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// How long a batch allocated outside the pool stays cached for readers.
-const LARGE_STAYS: Duration = Duration::from_secs(1);
+const LARGE_BATCH_CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// How long a partition may be quiesced before appends to it fail instead of waiting.
-const REST_WAIT_MAX: Duration = Duration::from_millis(500);
+const QUIESCE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The result of a successful append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ pub struct Appended {
     /// The partition's log start offset.
     pub log_start: Offset,
     /// For a duplicate, the original batch's maximum timestamp in ms. With `LogAppendTime` this is its append time.
-    pub first_time: Option<i64>,
+    pub original_timestamp: Option<i64>,
     /// The journal frame that must be durable before the append is acknowledged.
     pub ticket: Ticket,
     /// The leader epoch of the append. After an epoch change the batch may have been truncated.
@@ -56,7 +56,7 @@ pub struct Appended {
 pub enum AppendError {
     /// Backpressure: wait for [`Shard::wait_for_capacity`] and retry.
     #[error("the journal buffers are full; retry the append")]
-    NoRoom,
+    Backpressure,
     /// The shard does not host the partition.
     #[error("the partition is not on this core")]
     UnknownPartition,
@@ -84,7 +84,7 @@ pub enum AppendError {
     NotLeader,
     /// A replicated batch does not start at the local log end offset.
     #[error("the batch does not start at the log end offset")]
-    NotNext,
+    NonContiguous,
     /// The batch failed the producer's sequence, epoch or transaction checks.
     #[error(transparent)]
     Producer(ProducerError),
@@ -97,7 +97,7 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// See [`AppendError`]. [`AppendError::Backpressure`] leaves the partition unchanged.
     pub fn append(&self, now: Now, key: PartitionKey, batch: &[u8]) -> Result<Appended, AppendError> {
-        self.append_for(Purpose::Produce, now, key, batch)
+        self.append_for(AppendPurpose::Produce, now, key, batch)
     }
 
     /// Like [`Shard::append`], but `purpose` decides whether the batch may use reserved disk space.
@@ -106,24 +106,24 @@ impl<D: Disk> Shard<D> {
     /// See [`AppendError`].
     pub fn append_for(
         &self,
-        purpose: Purpose,
+        purpose: AppendPurpose,
         now: Now,
         key: PartitionKey,
         batch: &[u8],
     ) -> Result<Appended, AppendError> {
-        self.take_batch(Whose::Here(purpose, Let::In), now, key, batch)
+        self.append_with_origin(AppendOrigin::Local(purpose, TxnCheck::None), now, key, batch)
     }
 
     /// Like [`Shard::append_for`], with an additional transaction check.
-    pub(super) fn append_if(
+    pub(super) fn append_with_txn_check(
         &self,
-        purpose: Purpose,
-        txn_check: Let,
+        purpose: AppendPurpose,
+        txn_check: TxnCheck,
         now: Now,
         key: PartitionKey,
         batch: &[u8],
     ) -> Result<Appended, AppendError> {
-        self.take_batch(Whose::Here(purpose, txn_check), now, key, batch)
+        self.append_with_origin(AppendOrigin::Local(purpose, txn_check), now, key, batch)
     }
 
     /// Appends one batch replicated from the leader, keeping its offsets and leader epoch. `purpose` is that of the
@@ -131,19 +131,19 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// Those of [`Shard::append`], and [`AppendError::NonContiguous`].
-    pub fn append_copy(
+    pub fn append_as_follower(
         &self,
-        purpose: Purpose,
+        purpose: AppendPurpose,
         now: Now,
         key: PartitionKey,
         batch: &[u8],
     ) -> Result<Appended, AppendError> {
-        self.take_batch(Whose::Leaders(purpose), now, key, batch)
+        self.append_with_origin(AppendOrigin::Replication(purpose), now, key, batch)
     }
 
-    fn take_batch(
+    fn append_with_origin(
         &self,
-        origin: Whose,
+        origin: AppendOrigin,
         now: Now,
         key: PartitionKey,
         batch: &[u8],
@@ -151,40 +151,46 @@ impl<D: Disk> Shard<D> {
         let inner = &self.inner;
         inner.now.set(now);
         if inner.is_offline() || inner.draining.get() || inner.settings.read_only {
-            return Err(inner.state.borrow_mut().refuse(origin, key, batch, AppendError::Offline));
+            return Err(inner.state.borrow_mut().record_rejected_append(
+                origin,
+                key,
+                batch,
+                AppendError::Offline,
+            ));
         }
         let mut guard = inner.state.borrow_mut();
         let state = &mut *guard;
         let Some(slot) = state.slot(key) else {
-            let has_moved = state.left.contains_key(&key);
+            let has_moved = state.moved_away.contains_key(&key);
             return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
-        let appended = match is_large(batch, &inner.disk) && !state.large_has_left(inner.durable.get()) {
-            true => Err(AppendError::NoRoom),
+        let appended = match is_large(batch, &inner.disk) && !state.try_evict_large_batch(inner.durable.get())
+        {
+            true => Err(AppendError::Backpressure),
             false => state.append(origin, now, slot, batch, &inner.settings, &inner.disk),
         };
         match appended {
             Ok((appended, wake_commit)) => {
                 drop(guard);
                 if wake_commit {
-                    inner.work.notify();
+                    inner.commit_wakeup.notify();
                 }
                 Ok(appended)
             }
-            Err(AppendError::NoRoom) => {
+            Err(AppendError::Backpressure) => {
                 state.stats.appends_waited += 1;
                 drop(guard);
-                inner.written.notify();
-                Err(AppendError::NoRoom)
+                inner.writer_wakeup.notify();
+                Err(AppendError::Backpressure)
             }
             Err(error @ AppendError::LargerThanSegment { .. }) => Err(error),
-            Err(error) => Err(state.refuse(origin, key, batch, error)),
+            Err(error) => Err(state.record_rejected_append(origin, key, batch, error)),
         }
     }
 
     /// Records that a batch was rejected with a retriable error, so that the producer's later batches cannot overtake
     /// the retry.
-    pub fn refuse(&self, key: PartitionKey, header: &BatchHeader) {
+    pub fn record_rejected_batch(&self, key: PartitionKey, header: &BatchHeader) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(slot) = state.slot(key)
             && let Some(partition) = state.partition(slot)
@@ -195,8 +201,8 @@ impl<D: Disk> Shard<D> {
 
     /// Waits until an append that met backpressure is worth retrying: after the next frame seal, segment write or tick.
     /// Call it directly after the append, with no await in between, or the wakeup may be missed.
-    pub async fn room(&self) {
-        let wait = self.inner.room.wait();
+    pub async fn wait_for_capacity(&self) {
+        let wait = self.inner.capacity_freed.wait();
         if !self.inner.is_offline() {
             wait.await;
         }
@@ -205,38 +211,38 @@ impl<D: Disk> Shard<D> {
 
 /// Where a batch comes from, which determines how it is validated.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Whose {
+enum AppendOrigin {
     /// A client or coordinator appends to a partition that this broker leads.
-    Here(Purpose, Let),
+    Local(AppendPurpose, TxnCheck),
     /// The leader on another broker has already validated the batch and assigned its offsets.
-    Leaders(Purpose),
+    Replication(AppendPurpose),
 }
 
 /// The transaction check to apply to an append.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Let {
+pub(super) enum TxnCheck {
     /// Only the usual producer state checks apply.
-    In,
+    None,
     /// The coordinator has verified the transaction, which must not have ended since.
     Verified(Verification),
     /// The batch is a transaction marker written under this `transaction.version`.
-    End(i8),
+    Marker(i8),
 }
 
 /// Validates a batch on the leader against the partition's producer state.
-fn judge(
+fn check_producer_state(
     producers: &ProducerTable,
     header: &BatchHeader,
     end: Option<EndMarker>,
-    txn_check: Let,
+    txn_check: TxnCheck,
 ) -> Result<Verdict, ProducerError> {
-    if let (Some(end), Let::End(version)) = (end, txn_check) {
+    if let (Some(end), TxnCheck::Marker(version)) = (end, txn_check) {
         return producers.check_marker(header, end, version).map(|()| Verdict::Append);
     }
     let verdict = producers.check(header)?;
     let producer = header.producer_id();
     match txn_check {
-        Let::Verified(Verification::After { marker, coordinator_epoch })
+        TxnCheck::Verified(Verification::After { marker, coordinator_epoch })
             if verdict == Verdict::Append
                 && producers.has_ended_since(producer, marker, coordinator_epoch) =>
         {
@@ -247,25 +253,32 @@ fn judge(
 }
 
 /// Pool bytes that appends must leave free, so that the segment writer and readers can always make progress.
-fn reserve<D: Disk>(disk: &D) -> usize {
-    disk.pool_size() / WRITER_SHARE + disk.pool_size() / READ_ROOM_SHARE
+fn reserved_pool_bytes<D: Disk>(disk: &D) -> usize {
+    disk.pool_size() / WRITER_SHARE + disk.pool_size() / READ_HEADROOM_SHARE
 }
 
 /// The free pool bytes needed to append `batch`: its frame buffers, an extent's head and tail, and the reserve.
-fn wanted<D: Disk>(batch: &[u8], disk: &D) -> usize {
-    (batch.len() + BLOCK).next_multiple_of(IO_BYTES_MAX) + ENDS_BYTES + reserve(disk)
+fn required_pool_bytes<D: Disk>(batch: &[u8], disk: &D) -> usize {
+    (batch.len() + BLOCK).next_multiple_of(IO_BYTES_MAX) + EXTENT_OVERHEAD_BYTES + reserved_pool_bytes(disk)
 }
 
 /// Whether a batch is allocated outside the buffer pool.
 fn is_large<D: Disk>(batch: &[u8], disk: &D) -> bool {
-    batch.len() > POOLED_BYTES_MAX || wanted(batch, disk) > disk.pool_size()
+    batch.len() > POOLED_BYTES_MAX || required_pool_bytes(batch, disk) > disk.pool_size()
 }
 
 impl<D: Disk> State<D> {
     /// Remembers a refused batch that may be retried, and returns the error for its producer.
-    fn refuse(&mut self, origin: Whose, key: PartitionKey, batch: &[u8], error: AppendError) -> AppendError {
+    fn record_rejected_append(
+        &mut self,
+        origin: AppendOrigin,
+        key: PartitionKey,
+        batch: &[u8],
+        error: AppendError,
+    ) -> AppendError {
         let partition = self.slot(key).and_then(|slot| self.partitions[slot as usize].as_deref_mut());
-        let (Whose::Here(..), Some(partition), Some(header)) = (origin, partition, BatchHeader::peek(batch))
+        let (AppendOrigin::Local(..), Some(partition), Some(header)) =
+            (origin, partition, BatchHeader::peek(batch))
         else {
             return error;
         };
@@ -286,7 +299,7 @@ impl<D: Disk> State<D> {
 
     /// Tries to evict the last batch allocated outside the pool, and returns whether another may be admitted. Readers
     /// may still hold its buffers. If the batch is not in its segment yet, this schedules the write.
-    fn large_has_left(&mut self, durable: u64) -> bool {
+    fn try_evict_large_batch(&mut self, durable: u64) -> bool {
         let Some(last) = self.large else { return true };
         if last.sequence > durable {
             return false;
@@ -296,15 +309,15 @@ impl<D: Disk> State<D> {
         if evicted {
             self.large = None;
         } else {
-            self.mark_ripe(last.slot);
+            self.mark_write_due(last.slot);
         }
         evicted
     }
 
     /// Evicts the last batch allocated outside the pool once it is older than [`LARGE_BATCH_CACHE_TIME`].
-    pub(super) fn drop_large(&mut self, durable: u64, now: Now) {
-        if self.large.is_some_and(|last| now.mono.since(last.since) > LARGE_STAYS) {
-            self.large_has_left(durable);
+    pub(super) fn expire_large_batch(&mut self, durable: u64, now: Now) {
+        if self.large.is_some_and(|last| now.mono.since(last.since) > LARGE_BATCH_CACHE_TIME) {
+            self.try_evict_large_batch(durable);
         }
     }
 
@@ -312,61 +325,66 @@ impl<D: Disk> State<D> {
     /// its first batch or has just reached `frame_bytes_early`.
     fn append(
         &mut self,
-        origin: Whose,
+        origin: AppendOrigin,
         now: Now,
         slot: u32,
         batch: &[u8],
         settings: &ShardSettings,
         disk: &D,
     ) -> Result<(Appended, bool), AppendError> {
-        let (large, reserve, wanted) = (is_large(batch, disk), reserve(disk), wanted(batch, disk));
+        let (large, reserve, wanted) =
+            (is_large(batch, disk), reserved_pool_bytes(disk), required_pool_bytes(batch, disk));
         // A large batch may join a non-empty frame. Otherwise a steady stream of small batches would starve it.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
         let force_new_frame = !self.frame.is_empty() && buggify(Site::FrameAlone);
         if force_new_frame || !self.frame.fits(batch.len(), frame_bytes) {
-            return Err(AppendError::NoRoom);
+            return Err(AppendError::Backpressure);
         }
         if !large && disk.pool_free() < wanted {
             self.evict(wanted - disk.pool_free(), disk);
         }
         let header = BatchHeader::peek(batch).expect("a validated batch has a header");
-        let too_many_transactions = matches!(origin, Whose::Here(..)) && self.is_crowded(slot, header);
+        let too_many_transactions =
+            matches!(origin, AppendOrigin::Local(..)) && self.exceeds_open_transaction_limit(slot, header);
         let sequence = self.sequence;
         let open_is_empty = self.frame.is_empty();
         let bytes_before = self.frame.bytes();
         let partition =
             self.partitions[slot as usize].as_deref_mut().expect("by_key contains only hosted partitions");
-        if partition.offline || partition.fenced {
+        if partition.offline || partition.quarantined {
             return Err(AppendError::Offline);
         }
-        if let Rest::Begun { since, .. } = partition.rest {
-            let timed_out = now.mono.since(since) > REST_WAIT_MAX;
-            return Err(if timed_out { AppendError::Moved } else { AppendError::NoRoom });
+        if let QuiesceState::Quiesced { since, .. } = partition.quiesce {
+            let timed_out = now.mono.since(since) > QUIESCE_WAIT_MAX;
+            return Err(if timed_out { AppendError::Moved } else { AppendError::Backpressure });
         }
         let end = match header.attributes().is_control() {
             true => EndMarker::read(header, &batch[HEADER_BYTES..]),
             false => None,
         };
-        let log_start = partition.ends.log_start();
-        let (purpose, leader_epoch, verdict) = match origin {
-            Whose::Here(..) if partition.role == Role::Follows => return Err(AppendError::NotLeader),
-            Whose::Here(purpose, txn_check) => {
-                let verdict =
-                    judge(&partition.producers, header, end, txn_check).map_err(|error| match error {
-                        // The original batch may not be replicated yet, so make the producer retry.
-                        ProducerError::Old { end, .. } if end > partition.ends.high_watermark() => {
-                            AppendError::Moved
-                        }
-                        error => AppendError::Producer(error),
-                    })?;
-                (purpose, partition.leader_epoch, verdict)
-            }
-            Whose::Leaders(_) if header.base_offset() != partition.log_end() => {
-                return Err(AppendError::NotNext);
-            }
-            // A batch that may use reserved disk space on the leader may also use it on the follower.
-            Whose::Leaders(purpose) => (purpose, header.leader_epoch(), Verdict::Append),
-        };
+        let log_start = partition.offsets.log_start();
+        let (purpose, leader_epoch, verdict) =
+            match origin {
+                AppendOrigin::Local(..) if partition.role == Role::Follower => {
+                    return Err(AppendError::NotLeader);
+                }
+                AppendOrigin::Local(purpose, txn_check) => {
+                    let verdict = check_producer_state(&partition.producers, header, end, txn_check)
+                        .map_err(|error| match error {
+                            // The original batch may not be replicated yet, so make the producer retry.
+                            ProducerError::Old { end, .. } if end > partition.offsets.high_watermark() => {
+                                AppendError::Moved
+                            }
+                            error => AppendError::Producer(error),
+                        })?;
+                    (purpose, partition.leader_epoch, verdict)
+                }
+                AppendOrigin::Replication(_) if header.base_offset() != partition.log_end() => {
+                    return Err(AppendError::NonContiguous);
+                }
+                // A batch that may use reserved disk space on the leader may also use it on the follower.
+                AppendOrigin::Replication(purpose) => (purpose, header.leader_epoch(), Verdict::Append),
+            };
         match verdict {
             Verdict::Append if too_many_transactions => {
                 let producer = header.producer_id();
@@ -380,7 +398,14 @@ impl<D: Disk> State<D> {
                 let first_time = Some(append_time);
                 let end = last_offset.plus(1);
                 return Ok((
-                    Appended { base_offset, end, log_start, first_time, ticket, leader_epoch },
+                    Appended {
+                        base_offset,
+                        end,
+                        log_start,
+                        original_timestamp: first_time,
+                        ticket,
+                        leader_epoch,
+                    },
                     false,
                 ));
             }
@@ -393,7 +418,7 @@ impl<D: Disk> State<D> {
             self.stats.appends_no_space += 1;
             return Err(AppendError::NoSpace);
         }
-        let place = BatchPlace {
+        let place = BatchPlacement {
             key: partition.key,
             generation: partition.generation,
             leader_epoch,
@@ -404,7 +429,8 @@ impl<D: Disk> State<D> {
             appended_at: now.wall,
         };
         let records = header.record_count().unsigned_abs();
-        let extent = partition.takes_extent(plan.place, batch.len(), settings) && !buggify(Site::NoExtent);
+        let extent =
+            partition.should_write_extent(plan.place, batch.len(), settings) && !buggify(Site::NoExtent);
         let flush = partition.needs_flush(u64::from(records));
         let take = |bytes: usize| match large {
             true => Some(disk.take_beside(bytes)),
@@ -412,41 +438,44 @@ impl<D: Disk> State<D> {
             false => None,
         };
         let pushed = if extent {
-            self.frame.push_extent(slot, &place, batch, partition.share.usual(), take)
+            self.frame.push_extent(slot, &place, batch, partition.commit_share.expected_bytes(), take)
         } else {
             self.frame.push_batch(slot, &place, batch, flush, take)
         };
         if pushed.is_err() {
-            return Err(AppendError::NoRoom);
+            return Err(AppendError::Backpressure);
         }
-        self.health.spend_space(batch.len() as u64);
+        self.health.record_admitted(batch.len() as u64);
         self.stats.extents += u64::from(extent);
         self.journal.extents += u32::from(extent);
         if large {
-            self.large = Some(Large { slot, sequence, since: now.mono });
+            self.large = Some(LargeBatch { slot, sequence, since: now.mono });
         }
         let partition = self.partitions[slot as usize].as_deref_mut().expect("the partition is still hosted");
         let mut stamped = *header;
         stamped.stamp(place.base_offset, place.leader_epoch);
         let (known, open) = (partition.producers.len(), partition.producers.open_len());
-        partition.appended((&stamped, end), &place, flush, now);
+        partition.on_appended((&stamped, end), &place, flush, now);
         let new_producers = partition.producers.len().saturating_sub(known);
         let opened = partition.producers.open_len().saturating_sub(open);
-        partition.told_in = sequence;
-        partition.share.add(sequence, batch.len() as u32);
-        if partition.gains_by_reuse(settings) {
-            self.segments.taker = Some(partition.key);
+        partition.log_end_frame = sequence;
+        partition.commit_share.add(sequence, batch.len() as u32);
+        if partition.benefits_from_reuse(settings) {
+            self.segments.reuse_beneficiary = Some(partition.key);
         }
-        partition.taken.0 += batch.len() as u64;
-        partition.taken.1 += u64::from(records);
-        self.remember_producers(new_producers, opened);
+        partition.appended_totals.0 += batch.len() as u64;
+        partition.appended_totals.1 += u64::from(records);
+        self.track_new_producers(new_producers, opened);
         self.stats.batches += 1;
         self.stats.records += u64::from(records);
         self.stats.bytes_in += batch.len() as u64;
         let ticket = Ticket(sequence);
-        let early = self.early_bytes(settings.frame_bytes_early);
+        let early = self.early_seal_bytes(settings.frame_bytes_early);
         let wake_commit = open_is_empty || (bytes_before < early && self.frame.bytes() >= early);
         let (base_offset, end) = (place.base_offset, place.last_offset.plus(1));
-        Ok((Appended { base_offset, end, log_start, first_time: None, ticket, leader_epoch }, wake_commit))
+        Ok((
+            Appended { base_offset, end, log_start, original_timestamp: None, ticket, leader_epoch },
+            wake_commit,
+        ))
     }
 }

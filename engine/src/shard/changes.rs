@@ -14,12 +14,12 @@ impl<D: Disk> Shard<D> {
         let mut slots = std::mem::take(&mut state.changes.slots);
         for slot in slots.drain(..) {
             if let Some(partition) = state.partition(slot) {
-                partition.is_changed = false;
-                report(partition.key, Some(partition.ends.high_watermark()));
+                partition.has_unreported_change = false;
+                report(partition.key, Some(partition.offsets.high_watermark()));
             }
         }
         state.changes.slots = slots;
-        state.changes.gone.drain(..).for_each(|key| report(key, None));
+        state.changes.removed.drain(..).for_each(|key| report(key, None));
     }
 }
 
@@ -29,16 +29,16 @@ impl<D: Disk> State<D> {
         let Some(partition) = self.partition(slot) else { return };
         partition.check();
         let needs_persisting =
-            partition.role != Role::Alone && !std::mem::replace(&mut partition.shows_more, true);
-        if !std::mem::replace(&mut partition.is_changed, true) {
+            partition.role != Role::SoleReplica && !std::mem::replace(&mut partition.hw_dirty, true);
+        if !std::mem::replace(&mut partition.has_unreported_change, true) {
             self.changes.slots.push(slot);
         }
         if needs_persisting {
-            self.journal.shown.slots.push(slot);
+            self.journal.high_watermarks.slots.push(slot);
         }
     }
 
-    pub(super) fn note_gone(&mut self, key: PartitionKey) {
-        self.changes.gone.push(key);
+    pub(super) fn note_removed(&mut self, key: PartitionKey) {
+        self.changes.removed.push(key);
     }
 }

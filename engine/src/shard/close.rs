@@ -8,13 +8,13 @@ use crate::base::Now;
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use crate::log::names::{self, SegmentFile};
 use crate::partition::hosted::Partition;
-use crate::partition::segment_file::{FileKey, Handle};
+use crate::partition::segment_file::{FileKey, SegmentHandle};
 
 /// The number of partitions finalized concurrently.
-const AT_ONCE: usize = 8;
+const CLOSE_CONCURRENCY: usize = 8;
 
 /// Metadata files per partition: the producer snapshot, `leader-epoch-checkpoint` and `partition.metadata`.
-const SMALL_FILES: usize = 3;
+const METADATA_FILES: usize = 3;
 
 impl<D: Disk> Shard<D> {
     /// Rejects new appends, commits the pending ones, truncates every segment and index to its exact length, and takes
@@ -32,28 +32,28 @@ impl<D: Disk> Shard<D> {
         inner.draining.set(true);
         inner.files.notify();
         inner.ticked.notify();
-        self.until_cleaned().await;
+        self.until_compaction_stopped().await;
         self.drain().await;
-        let mut finished = self.why_offline();
+        let mut finished = self.check_online();
         if finished.is_ok() {
             finished = self.force_writes(inner.durable.get()).await.map(drop);
         }
         inner.closing.set(true);
-        finished = finished.and_then(|()| self.why_offline());
+        finished = finished.and_then(|()| self.check_online());
         if finished.is_ok() {
             finished = self.finish_all().await;
         }
-        inner.work.notify();
-        inner.written.notify();
-        inner.ahead.notify();
+        inner.commit_wakeup.notify();
+        inner.writer_wakeup.notify();
+        inner.read_ahead_wakeup.notify();
         inner.files.notify();
-        inner.room.notify();
+        inner.capacity_freed.notify();
         inner.ticked.notify();
         inner.deleted.notify();
         if self.has_lost_directory() {
             return finished;
         }
-        if let Err(error) = self.save_last_time(now).await {
+        if let Err(error) = self.save_time_at_shutdown(now).await {
             tracing::warn!(%error, "failed to persist the wall-clock time at shutdown");
         }
         if let Err(error) = self.save_scrub().await {
@@ -63,7 +63,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Waits until any running compaction has stopped.
-    async fn until_cleaned(&self) {
+    async fn until_compaction_stopped(&self) {
         loop {
             let wait = self.inner.files.wait();
             if !self.inner.cleaning.get() || self.inner.is_offline() {
@@ -84,7 +84,7 @@ impl<D: Disk> Shard<D> {
             if drained || self.inner.is_offline() {
                 return;
             }
-            self.inner.work.notify();
+            self.inner.commit_wakeup.notify();
             wait.await;
         }
     }
@@ -99,14 +99,14 @@ impl<D: Disk> Shard<D> {
             let state = self.inner.state.borrow();
             // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
             let unsealed = |p: &Partition<D>| {
-                !p.segment.sealed && !p.offline && !p.rests() && !p.is_quarantined_follower()
+                !p.segment.sealed && !p.offline && !p.is_quiesced() && !p.is_quarantined_follower()
             };
             let unsealed_slot = |(slot, p): (usize, &Option<Box<_>>)| {
                 p.as_deref().is_some_and(unsealed).then_some(slot as u32)
             };
             state.partitions.iter().enumerate().filter_map(unsealed_slot).collect()
         };
-        for group in slots.chunks(AT_ONCE) {
+        for group in slots.chunks(CLOSE_CONCURRENCY) {
             for finished in join_all(group.iter().map(|&slot| self.finish_partition(slot))).await {
                 finished?;
             }
@@ -119,10 +119,10 @@ impl<D: Disk> Shard<D> {
                 state.segments.close_idle();
                 // Data affected by a failed flush will not be rewritten now. The checkpoint below reports the error.
                 let is_healthy =
-                    |slot: &u32| state.partition(*slot).is_some_and(|p| !p.suspect && !p.offline);
+                    |slot: &u32| state.partition(*slot).is_some_and(|p| !p.flush_failed && !p.offline);
                 slots.into_iter().filter(is_healthy).collect()
             };
-            self.write_small_files(&healthy).await?;
+            self.write_partition_metadata_files(&healthy).await?;
             flushed?;
         }
         if self.take_checkpoint().await? {
@@ -130,26 +130,26 @@ impl<D: Disk> Shard<D> {
         }
         // The data of a partition that cannot be written stays in the journal.
         let state = self.inner.state.borrow();
-        let flush_error = || state.doubted().map(|name| DiskError::found(DiskOp::Flush, name));
+        let flush_error = || state.suspect_segment().map(|name| DiskError::found(DiskOp::Flush, name));
         state.segments.error().or_else(flush_error).map_or(Ok(()), Err)
     }
 
     async fn finish_partition(&self, slot: u32) -> DiskResult<()> {
-        if !self.hold(slot).await {
+        if !self.lock_partition_writes(slot).await {
             return Ok(());
         }
-        let finished = self.write_ends(slot).await;
-        self.let_go(slot);
+        let finished = self.seal_active_files(slot).await;
+        self.unlock_partition_writes(slot);
         finished
     }
 
     /// Writes the remaining bytes of the active segment and its indexes, and truncates the files to their exact
     /// lengths. They are marked unflushed, so a checkpoint flushes them before it records them as sealed.
-    async fn write_ends(&self, slot: u32) -> DiskResult<()> {
+    async fn seal_active_files(&self, slot: u32) -> DiskResult<()> {
         if self.inner.state.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
             return Ok(());
         }
-        self.rewrite_suspect(slot).await?;
+        self.rewrite_after_failed_flush(slot).await?;
         let Some(file) = self.open_active(slot).await? else { return Ok(()) };
         let (log, at, open, size, ends) = {
             let mut state = self.inner.state.borrow_mut();
@@ -157,43 +157,49 @@ impl<D: Disk> Shard<D> {
             partition.segment.index.finish();
             let log = partition.file_key(SegmentFile::Log);
             let segment = &partition.segment;
-            (log, segment.aligned, segment.open.clone(), segment.size(), partition.index_ends())
+            (log, segment.aligned, segment.open.clone(), segment.size(), partition.index_remainders())
         };
-        self.write_end(log, &file, at, &open).await?;
+        self.write_tail_and_truncate(log, &file, at, &open).await?;
         for (key, at, bytes) in ends {
             let file = self.file_to_write(key).await?;
-            self.write_end(key, &file, at, &bytes).await?;
+            self.write_tail_and_truncate(key, &file, at, &bytes).await?;
         }
         let mut state = self.inner.state.borrow_mut();
-        state.segments.note_name();
+        state.segments.require_full_sync();
         if let Some(partition) = state.partition(slot) {
             let segment = &mut partition.segment;
             (segment.allocated, segment.reserved, segment.sealed) = (size, 0, true);
-            segment.used_before = 0;
+            segment.recycled_bytes = 0;
         }
         Ok(())
     }
 
-    async fn write_end(&self, key: FileKey, file: &Handle<D>, at: u64, bytes: &[u8]) -> DiskResult<()> {
+    async fn write_tail_and_truncate(
+        &self,
+        key: FileKey,
+        file: &SegmentHandle<D>,
+        at: u64,
+        bytes: &[u8],
+    ) -> DiskResult<()> {
         self.write_padded(file, at, bytes).await?;
         self.inner.disk.truncate(file, at + bytes.len() as u64).await?;
-        self.inner.state.borrow_mut().segments.wrote(key, file);
+        self.inner.state.borrow_mut().segments.mark_unflushed(key, file);
         Ok(())
     }
 
     /// Replaces the metadata files of these partitions, in groups that fit the open-file limit.
-    async fn write_small_files(&self, mut slots: &[u32]) -> DiskResult<()> {
-        let mut group_size = (self.inner.disk.files_max() / (2 * SMALL_FILES)).max(1);
+    async fn write_partition_metadata_files(&self, mut slots: &[u32]) -> DiskResult<()> {
+        let mut group_size = (self.inner.disk.files_max() / (2 * METADATA_FILES)).max(1);
         while !slots.is_empty() {
             let (group, rest) = slots.split_at(group_size.min(slots.len()));
             let mut locked = Vec::with_capacity(group.len());
             for &slot in group {
-                if self.hold(slot).await {
+                if self.lock_partition_writes(slot).await {
                     locked.push(slot);
                 }
             }
-            let replaced = self.replace_small_files(&locked).await;
-            locked.into_iter().for_each(|slot| self.let_go(slot));
+            let replaced = self.replace_metadata_files(&locked).await;
+            locked.into_iter().for_each(|slot| self.unlock_partition_writes(slot));
             match replaced {
                 // The process has fewer file descriptors available than its budget assumes.
                 Err(error) if error.fault == DiskFault::NoDescriptor && group_size > 1 => {
@@ -211,10 +217,11 @@ impl<D: Disk> Shard<D> {
 
     /// Replaces each metadata file atomically by flushing a temporary file and renaming it. The next directory sync
     /// makes the renames durable.
-    async fn replace_small_files(&self, slots: &[u32]) -> DiskResult<()> {
+    async fn replace_metadata_files(&self, slots: &[u32]) -> DiskResult<()> {
         let (mut files, mut names) = (Vec::new(), Vec::new());
-        for group in slots.chunks(AT_ONCE) {
-            for written in join_all(group.iter().map(|&slot| self.write_beside(slot))).await {
+        for group in slots.chunks(CLOSE_CONCURRENCY) {
+            for written in join_all(group.iter().map(|&slot| self.write_temporary_metadata_files(slot))).await
+            {
                 for (file, from, to) in written? {
                     files.push(file);
                     names.push((from, to));
@@ -226,20 +233,20 @@ impl<D: Disk> Shard<D> {
         }
         self.inner.disk.sync_all(&files).await?;
         drop(files);
-        for group in names.chunks(AT_ONCE) {
+        for group in names.chunks(CLOSE_CONCURRENCY) {
             for renamed in join_all(group.iter().map(|(from, to)| self.inner.disk.rename(from, to))).await {
                 renamed?;
             }
         }
-        self.inner.state.borrow_mut().segments.note_name();
+        self.inner.state.borrow_mut().segments.require_full_sync();
         Ok(())
     }
 
     /// Writes a partition's metadata to temporary files. Returns each file with its temporary and final names.
-    async fn write_beside(
+    async fn write_temporary_metadata_files(
         &self,
         slot: u32,
-    ) -> DiskResult<SmallVec<[(D::File, FileName, FileName); SMALL_FILES]>> {
+    ) -> DiskResult<SmallVec<[(D::File, FileName, FileName); METADATA_FILES]>> {
         let mut written = SmallVec::new();
         let (dir, contents) = {
             let mut state = self.inner.state.borrow_mut();

@@ -10,8 +10,8 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn committed_end(&self, key: PartitionKey) -> Offset {
         self.inner.state.borrow().by_key(key).map_or(Offset::ZERO, |partition| {
-            let current = partition.ends.high_watermark();
-            let stored = partition.shown_before.within(&partition.epochs, partition.log_end());
+            let current = partition.offsets.high_watermark();
+            let stored = partition.recovered_hw.valid_end(&partition.epochs, partition.log_end());
             if planted(Bug::TrustRestartedReplica) { current } else { current.max(stored) }
         })
     }

@@ -5,25 +5,25 @@
 //! uses the state with the highest generation, so the duplicate is harmless, and one corrupt checkpoint or frame cannot
 //! lose the partition.
 
-use super::rest::Unrest;
+use super::quiesce::QuiesceError;
 use super::state::Shard;
 use crate::base::{Bug, PartitionKey, planted};
 use crate::io::{Disk, DiskResult, FileName};
 use crate::partition::assignment::HostedPartition;
-use crate::partition::hosted::{Partition, Rest};
+use crate::partition::hosted::{Partition, QuiesceState};
 use crate::partition::stored::PartitionState;
 
 /// A token for a partition that stays quiesced until its move is completed or aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
-pub struct Held(u32);
+pub struct QuiescedPartition(u32);
 
 /// The state of a quiesced partition, sent to the core that takes it over. All its records are in segment files.
 #[derive(Debug)]
-pub struct Handed {
+pub struct PartitionHandover {
     state: PartitionState,
     /// Bytes and records appended since the broker started.
-    taken: (u64, u64),
+    appended_totals: (u64, u64),
 }
 
 impl<D: Disk> Shard<D> {
@@ -32,24 +32,27 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`QuiesceError`].
-    pub async fn offer(&self, key: PartitionKey) -> Result<(Held, Handed), Unrest> {
-        let slot = self.rest(key).await?;
+    pub async fn begin_move_out(
+        &self,
+        key: PartitionKey,
+    ) -> Result<(QuiescedPartition, PartitionHandover), QuiesceError> {
+        let slot = self.quiesce(key).await?;
         let handover = {
             let mut state = self.inner.state.borrow_mut();
             // A timed-out write may still complete and only this core knows about it, so it prevents the move.
             let dir = FileName::partition_dir(key);
             let no_timeouts =
-                state.segments.unanswered.iter().all(|file| file.parent().as_ref() != Some(&dir));
-            state.partition(slot).filter(|partition| no_timeouts && !partition.fenced).map(|partition| {
+                state.segments.timed_out_files.iter().all(|file| file.parent().as_ref() != Some(&dir));
+            state.partition(slot).filter(|partition| no_timeouts && !partition.quarantined).map(|partition| {
                 let mut state = partition.to_state();
                 state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
-                Handed { state, taken: partition.taken }
+                PartitionHandover { state, appended_totals: partition.appended_totals }
             })
         };
         if handover.is_none() {
-            self.end_rest(slot);
+            self.end_quiesce(slot);
         }
-        handover.map(|handover| (Held(slot), handover)).ok_or(Unrest::Offline)
+        handover.map(|handover| (QuiescedPartition(slot), handover)).ok_or(QuiesceError::Offline)
     }
 
     /// Takes over a partition from another core. On return its state is durable in this core's journal. It serves
@@ -57,19 +60,23 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`QuiesceError`]. The partition is then not hosted here, but recovery may still find its state entry.
-    pub async fn adopt(&self, hosted: HostedPartition, handover: Handed) -> Result<Held, Unrest> {
-        let Handed { state, taken } = handover;
+    pub async fn begin_move_in(
+        &self,
+        hosted: HostedPartition,
+        handover: PartitionHandover,
+    ) -> Result<QuiescedPartition, QuiesceError> {
+        let PartitionHandover { state, appended_totals: taken } = handover;
         let slot = {
             let mut shard = self.inner.state.borrow_mut();
             if self.inner.settings.read_only || shard.slot(state.key).is_some() {
-                return Err(Unrest::Offline);
+                return Err(QuiesceError::Offline);
             }
-            shard.left.remove(&state.key);
+            shard.moved_away.remove(&state.key);
             let partition = Partition {
-                taken,
-                rest: Rest::Begun { since: self.inner.now.get().mono, stays: false },
+                appended_totals: taken,
+                quiesce: QuiesceState::Quiesced { since: self.inner.now.get().mono, move_cancelled: false },
                 writing: true,
-                tended: true,
+                maintenance_locked: true,
                 // Invalidate any data that was read while this core hosted the partition earlier.
                 revision: u64::from(state.generation) << u32::BITS,
                 ..Partition::from_state(hosted, state.clone(), &mut shard.shared)
@@ -77,35 +84,35 @@ impl<D: Disk> Shard<D> {
             shard.insert(partition)
         };
         let journaled = match self.push_state(slot, &state, |_| true, |_| ()).await {
-            Ok(ticket) => self.until_durable(ticket).await.map_err(|_| Unrest::Offline),
+            Ok(ticket) => self.until_durable(ticket).await.map_err(|_| QuiesceError::Offline),
             Err(error) => Err(error),
         };
         if let Err(error) = journaled {
-            self.disown(Held(slot));
+            self.abort_move_in(QuiescedPartition(slot));
             return Err(error);
         }
-        Ok(Held(slot))
+        Ok(QuiescedPartition(slot))
     }
 
     /// Undoes [`Shard::begin_move_in`], leaving the partition with its old core.
-    pub fn disown(&self, quiesced: Held) {
+    pub fn abort_move_in(&self, quiesced: QuiescedPartition) {
         let key = self.inner.state.borrow().key_of(quiesced.0);
         if let Some(key) = key {
-            self.take_out(key);
-            self.inner.state.borrow_mut().left.insert(key, None);
+            self.remove_from_memory(key);
+            self.inner.state.borrow_mut().moved_away.insert(key, None);
         }
         self.release(quiesced);
     }
 
     /// Resumes a partition on this core after a failed move. The state sent to the other core may have become durable
     /// there, so this journals a higher generation to supersede it.
-    pub async fn keep(&self, quiesced: Held) {
+    pub async fn abort_move_out(&self, quiesced: QuiescedPartition) {
         loop {
             let ticked = self.inner.ticked.wait();
             let state = {
                 let mut state = self.inner.state.borrow_mut();
                 let Some(partition) = state.partition(quiesced.0) else { break };
-                if let Rest::Begun { stays, .. } = &mut partition.rest {
+                if let QuiesceState::Quiesced { move_cancelled: stays, .. } = &mut partition.quiesce {
                     *stays = true;
                 }
                 PartitionState { generation: partition.generation + 2, ..partition.to_state() }
@@ -135,21 +142,23 @@ impl<D: Disk> Shard<D> {
     /// Drops a quiesced partition that another core has taken over, without touching its files. Waiting requests wake
     /// up and are redirected. Returns false if the partition is active here or its move is being aborted.
     #[must_use]
-    pub fn leave(&self, key: PartitionKey) -> bool {
+    pub fn complete_move_out(&self, key: PartitionKey) -> bool {
         let state = match self.inner.state.borrow().by_key(key) {
-            Some(partition) if matches!(partition.rest, Rest::Begun { stays: false, .. }) => {
+            Some(partition)
+                if matches!(partition.quiesce, QuiesceState::Quiesced { move_cancelled: false, .. }) =>
+            {
                 partition.to_state()
             }
             partition => return partition.is_none(),
         };
-        self.take_out(key);
-        self.inner.state.borrow_mut().left.insert(key, Some(Box::new(state)));
+        self.remove_from_memory(key);
+        self.inner.state.borrow_mut().moved_away.insert(key, Some(Box::new(state)));
         true
     }
 
     /// Resumes appends to a quiesced partition, if this shard still hosts it.
-    pub fn release(&self, quiesced: Held) {
-        self.end_rest(quiesced.0);
+    pub fn release(&self, quiesced: QuiescedPartition) {
+        self.end_quiesce(quiesced.0);
     }
 
     /// Takes two checkpoints, so that both checkpoint files list the current partitions. Returns false if a segment
@@ -162,12 +171,12 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include them.
-    pub fn let_checkpoints_forget(&self) {
-        self.inner.state.borrow_mut().left.values_mut().for_each(|state| *state = None);
+    pub fn stop_checkpointing_moved(&self) {
+        self.inner.state.borrow_mut().moved_away.values_mut().for_each(|state| *state = None);
     }
 
     /// Removes any record that a now deleted partition moved away from this core.
-    pub fn forget_left(&self, key: PartitionKey) {
-        self.inner.state.borrow_mut().left.remove(&key);
+    pub fn forget_moved(&self, key: PartitionKey) {
+        self.inner.state.borrow_mut().moved_away.remove(&key);
     }
 }

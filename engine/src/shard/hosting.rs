@@ -10,7 +10,7 @@ use crate::partition::stored::PartitionState;
 
 /// A replica that was removed from memory but whose files still exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Withdrawn {
+pub struct WithdrawnReplica {
     /// The replica's partition.
     pub key: PartitionKey,
     slot: Option<u32>,
@@ -29,12 +29,12 @@ impl<D: Disk> Shard<D> {
     /// records.
     pub fn update(&self, key: PartitionKey, settings: TopicSettings) {
         let mut state = self.inner.state.borrow_mut();
-        let settings = state.shared.of(settings);
+        let settings = state.shared.intern(settings);
         if let Some(slot) = state.slot(key)
             && let Some(partition) = state.partition(slot)
         {
             let becomes_durable = partition.settings.is_relaxed() && !settings.is_relaxed();
-            partition.follow(settings);
+            partition.update_settings(settings);
             if becomes_durable {
                 drop(state);
                 self.request_flush();
@@ -55,12 +55,12 @@ impl<D: Disk> Shard<D> {
     /// Returns any disk error. The partition is still removed from memory, and recovery does not restore it because it
     /// is no longer in the metadata.
     pub async fn delete(&self, key: PartitionKey) -> DiskResult<()> {
-        let time = self.offer_time(key);
-        let Some(slot) = self.take_out(key) else { return Ok(()) };
-        self.until_let_go(slot).await;
+        let time = self.reuse_window(key);
+        let Some(slot) = self.remove_from_memory(key) else { return Ok(()) };
+        self.until_unlocked(slot).await;
         let dir = FileName::partition_dir(key);
         for entry in self.inner.disk.list(&dir).await? {
-            self.offer_file(key, &entry.name, entry.len, time).await?;
+            self.delete_or_keep_for_reuse(key, &entry.name, entry.len, time).await?;
         }
         self.inner.disk.remove(&dir).await?;
         self.remove_topic_dir(key.topic).await
@@ -68,8 +68,8 @@ impl<D: Disk> Shard<D> {
 
     /// Stops hosting a replica that was reassigned to another broker. Its files remain until
     /// [`Shard::remove_withdrawn`].
-    pub fn withdraw(&self, key: PartitionKey) -> Withdrawn {
-        Withdrawn { key, slot: self.take_out(key) }
+    pub fn withdraw(&self, key: PartitionKey) -> WithdrawnReplica {
+        WithdrawnReplica { key, slot: self.remove_from_memory(key) }
     }
 
     /// Deletes the files of withdrawn replicas, after checkpointing so that recovery no longer needs them. Returns
@@ -77,15 +77,15 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// Returns any disk error.
-    pub async fn remove_withdrawn(&self, replicas: &[Withdrawn]) -> DiskResult<bool> {
+    pub async fn remove_withdrawn(&self, replicas: &[WithdrawnReplica]) -> DiskResult<bool> {
         for slot in replicas.iter().filter_map(|withdrawn| withdrawn.slot) {
-            self.until_let_go(slot).await;
+            self.until_unlocked(slot).await;
         }
-        self.until_certain(self.last_ticket()).await;
+        self.until_eventually_durable(self.last_ticket()).await;
         if self.inner.closing.get() || self.inner.settings.read_only || !self.checkpoint_both().await? {
             return Ok(false);
         }
-        for Withdrawn { key, .. } in replicas {
+        for WithdrawnReplica { key, .. } in replicas {
             self.delete_dir(&FileName::partition_dir(*key)).await?;
             self.remove_topic_dir(key.topic).await?;
         }
@@ -104,35 +104,36 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Removes a partition from memory, wakes the requests waiting on it, and returns its slot.
-    pub(super) fn take_out(&self, key: PartitionKey) -> Option<u32> {
+    pub(super) fn remove_from_memory(&self, key: PartitionKey) -> Option<u32> {
         let inner = &self.inner;
         let (slot, partition) = {
             let mut state = inner.state.borrow_mut();
             let slot = state.by_key.remove(&key)?;
             let partition =
                 state.partitions[slot as usize].take().expect("by_key contains only hosted partitions");
-            state.forget_read(key);
-            let holders = [partition.writing, partition.tended].into_iter().filter(|holds| *holds).count();
-            state.segments.abandon(key, slot, holders);
-            state.tails.forget(partition.tail.unwritten_bytes());
-            state.note_gone(key);
-            state.drop_void_copied(key);
+            state.invalidate_read_caches(key);
+            let holders =
+                [partition.writing, partition.maintenance_locked].into_iter().filter(|holds| *holds).count();
+            state.segments.remove_partition(key, slot, holders);
+            state.tails.discard_unwritten(partition.tail.unwritten_bytes());
+            state.note_removed(key);
+            state.discard_stale_segment_copy(key);
             (slot, partition)
         };
         drop(partition);
         // Wake the requests that are waiting on the partition.
         inner.committed.notify();
-        inner.room.notify();
+        inner.capacity_freed.notify();
         // A checkpoint may be waiting for the partition to be written.
         inner.files.notify();
         Some(slot)
     }
 
     /// Waits until no task holds a lock on a removed partition, since such a task could recreate its files.
-    async fn until_let_go(&self, slot: u32) {
+    async fn until_unlocked(&self, slot: u32) {
         loop {
             let wait = self.inner.files.wait();
-            if !self.inner.state.borrow().segments.is_held(slot) {
+            if !self.inner.state.borrow().segments.is_still_locked(slot) {
                 return;
             }
             wait.await;

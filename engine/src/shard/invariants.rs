@@ -15,12 +15,12 @@ impl<D: Disk> Shard<D> {
         if let Some(Some(partition)) = state.partitions.get(turn % state.partitions.len().max(1)) {
             partition.check();
             assert!(
-                state.segments.any_dropped || !partition.dropped,
+                state.segments.any_dropped || !partition.writes_lost,
                 "{} lost data in a failed flush, but the shard-wide flag is not set",
                 partition.key
             );
             assert!(
-                state.had_flaws || !partition.is_flawed(),
+                state.had_unhealthy_partitions || !partition.is_unhealthy(),
                 "{} is unhealthy, but the shard-wide flag is not set",
                 partition.key
             );
@@ -39,7 +39,7 @@ impl<D: Disk> Inner<D> {
             state.journal.flush_mark()
         );
         assert!(state.by_key.len() <= state.partitions.len(), "every partition must have a slot");
-        assert!(state.segments.waiting() <= state.partitions.len(), "duplicate entry in the dirty queue");
+        assert!(state.segments.dirty_count() <= state.partitions.len(), "duplicate entry in the dirty queue");
         assert!(!self.is_offline() || self.offline.error().is_some(), "an offline shard must have an error");
     }
 }

@@ -23,14 +23,14 @@ impl<D: Disk> Shard<D> {
     /// # Panics
     /// Panics if another handle to the shard exists.
     pub async fn open(mut self, settings: ShardSettings, now: Now) -> DiskResult<Shard<D>> {
-        self.begin(settings, now);
-        self.recall_time(now).await;
+        self.reset_after_recovery(settings, now);
+        self.load_saved_time(now).await;
         self.open_journals().await?;
         Ok(self)
     }
 
     /// Applies the settings and resets the counters and open files left by recovery. Partition data is kept.
-    fn begin(&mut self, settings: ShardSettings, now: Now) {
+    fn reset_after_recovery(&mut self, settings: ShardSettings, now: Now) {
         let inner = Rc::get_mut(&mut self.inner).expect("a shard has only one handle before it is opened");
         inner.now.set(now);
         inner.clock = ShardClock::new(now);
@@ -43,10 +43,10 @@ impl<D: Disk> Shard<D> {
         let state = inner.state.get_mut();
         state.stats = ShardStats::default();
         state.health = HealthState::new(settings.space);
-        state.segments.begin(inner.disk.files_max());
+        state.segments.reset_file_cache(inner.disk.files_max());
         for partition in state.partitions.iter_mut().flatten() {
-            partition.begin();
-            state.had_flaws |= partition.is_flawed();
+            partition.finish_recovery();
+            state.had_unhealthy_partitions |= partition.is_unhealthy();
         }
         inner.settings = settings;
     }
@@ -63,14 +63,14 @@ impl<D: Disk> Shard<D> {
                 state.segments.add_free(entry.name, entry.len, number);
                 continue;
             }
-            if state.segments.find_deleted(&entry.name, entry.len) {
+            if state.segments.enqueue_if_deleted(&entry.name, entry.len) {
                 continue;
             }
             // Never reuse the number of a quarantined journal file: a later quarantine would overwrite that file.
             let base = entry.name.base();
             let name = base.strip_prefix("damaged-").unwrap_or(base);
             let Some(number) = crate::journal::file_number(name) else { continue };
-            state.journal.note_number(number);
+            state.journal.reserve_file_number(number);
             if name != base {
                 continue;
             }
@@ -109,17 +109,17 @@ impl<D: Disk> Shard<D> {
         self.inner.now.set(now);
         self.watch_clock(now);
         self.flush_relaxed_if_due(now);
-        self.write_shown(now);
-        self.end_offers(now.mono);
+        self.persist_high_watermarks(now);
+        self.expire_reuse_candidates(now.mono);
         {
             let mut state = self.inner.state.borrow_mut();
             state.retry_offline();
-            state.make_read_room(&self.inner.disk);
-            state.drop_large(self.inner.durable.get(), now);
+            state.free_memory_for_read(&self.inner.disk);
+            state.expire_large_batch(self.inner.durable.get(), now);
             self.inner.check(&state);
         }
-        self.inner.written.notify();
-        self.inner.room.notify();
+        self.inner.writer_wakeup.notify();
+        self.inner.capacity_freed.notify();
         self.inner.ticked.notify();
     }
 }

@@ -21,13 +21,13 @@ const OPEN_PER_CORE_MAX: usize = PRODUCERS_PER_CORE_MAX / 2;
 
 impl<D: Disk> State<D> {
     /// Counts `added` new producers and `opened` new transactions, and evicts idle producers if over the limit.
-    pub(super) fn remember_producers(&mut self, added: usize, opened: usize) {
-        self.remembered.producers += added;
-        self.remembered.open += opened;
-        while self.remembered.producers > PRODUCERS_PER_CORE_MAX {
+    pub(super) fn track_new_producers(&mut self, added: usize, opened: usize) {
+        self.producer_counts.producers += added;
+        self.producer_counts.open_transactions += opened;
+        while self.producer_counts.producers > PRODUCERS_PER_CORE_MAX {
             let all = self.partitions.iter().flatten();
-            self.remembered.producers = all.map(|p| p.producers.len()).sum();
-            if self.remembered.producers <= PRODUCERS_PER_CORE_MAX {
+            self.producer_counts.producers = all.map(|p| p.producers.len()).sum();
+            if self.producer_counts.producers <= PRODUCERS_PER_CORE_MAX {
                 return;
             }
             let idle = self.partitions.iter_mut().flatten();
@@ -41,7 +41,7 @@ impl<D: Disk> State<D> {
     }
 
     /// Whether a batch would open a transaction beyond the partition's or the core's limit.
-    pub(super) fn is_crowded(&mut self, slot: u32, header: &BatchHeader) -> bool {
+    pub(super) fn exceeds_open_transaction_limit(&mut self, slot: u32, header: &BatchHeader) -> bool {
         let partition = self.partitions[slot as usize].as_deref();
         let Some(producers) = partition.map(|p| &p.producers).filter(|p| p.begins(header)) else {
             return false;
@@ -49,9 +49,10 @@ impl<D: Disk> State<D> {
         if producers.open_len() >= OPEN_MAX {
             return true;
         }
-        if self.remembered.open >= OPEN_PER_CORE_MAX {
-            self.remembered.open = self.partitions.iter().flatten().map(|p| p.producers.open_len()).sum();
+        if self.producer_counts.open_transactions >= OPEN_PER_CORE_MAX {
+            self.producer_counts.open_transactions =
+                self.partitions.iter().flatten().map(|p| p.producers.open_len()).sum();
         }
-        self.remembered.open >= OPEN_PER_CORE_MAX
+        self.producer_counts.open_transactions >= OPEN_PER_CORE_MAX
     }
 }

@@ -21,26 +21,26 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use super::append::{AppendError, Appended};
-use super::cut::CutError;
 use super::state::Shard;
 use super::ticket::Ticket;
+use super::truncate::TruncateError;
 use crate::base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, Signal, planted};
 use crate::io::Disk;
 use crate::journal::FrameEntry;
 use crate::partition::assignment::Role;
-use crate::partition::in_flight::Flying;
+use crate::partition::in_flight::InFlightBatch;
 use crate::record::{BatchHeader, gap_batch};
-use crate::shard::health::space::Purpose;
-use crate::shard::journal::flight::{Flight, batch_slices};
-use crate::shard::reads::fetched::{Bounds, FetchError, Fetched, Reader};
+use crate::shard::health::space::AppendPurpose;
+use crate::shard::journal::flight::{InFlightFrame, batch_slices};
+use crate::shard::reads::fetched::{FetchError, FetchedBatches, LogBounds, ReaderKind};
 
 /// The maximum offset span of one replication request. Compaction leaves gaps of any length, and the follower must
 /// write a filler batch for every 2^31 missing offsets.
-const COPY_OFFSETS_MAX: i64 = 1 << 40;
+const REPLICATE_OFFSET_SPAN_MAX: i64 = 1 << 40;
 
 /// The offsets that describe a replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ReplicaEnds {
+pub struct ReplicaOffsets {
     /// The log start offset.
     pub log_start: Offset,
     /// The high watermark as known to this replica.
@@ -48,7 +48,7 @@ pub struct ReplicaEnds {
     /// Records below this offset meet the topic's durability guarantee on this broker.
     pub durable: Offset,
     /// Records below this offset may be sent to followers: they are durable or their journal write is in flight.
-    pub offered: Offset,
+    pub replicable: Offset,
     /// The log end offset.
     pub log_end: Offset,
     /// The leader epoch of the last record; −1 if there is none.
@@ -62,22 +62,22 @@ impl<D: Disk> Shard<D> {
             let mut state = self.inner.state.borrow_mut();
             let Some(slot) = state.slot(key) else { return };
             let Some(partition) = state.partition(slot).filter(|p| epoch >= p.leader_epoch) else { return };
-            if role != Role::Follows && (partition.role, partition.leader_epoch) != (role, epoch) {
-                partition.led_from = partition.log_end();
+            if role != Role::Follower && (partition.role, partition.leader_epoch) != (role, epoch) {
+                partition.leader_start_offset = partition.log_end();
             }
             let becomes_leader =
-                role == Role::Leads && (partition.role, partition.leader_epoch) != (role, epoch);
+                role == Role::Leader && (partition.role, partition.leader_epoch) != (role, epoch);
             (partition.role, partition.leader_epoch) = (role, epoch);
             if becomes_leader {
-                partition.show_again();
+                partition.restore_high_watermark();
             }
-            self.inner.has_replicas.set(self.inner.has_replicas.get() || role != Role::Alone);
-            if role == Role::Alone {
-                let durable = partition.ends.durable();
-                partition.show_to(durable);
+            self.inner.has_replicas.set(self.inner.has_replicas.get() || role != Role::SoleReplica);
+            if role == Role::SoleReplica {
+                let durable = partition.offsets.durable();
+                partition.advance_high_watermark(durable);
             }
             state.note_change(slot);
-            state.drop_void_copied(key);
+            state.discard_stale_segment_copy(key);
         }
         self.inner.committed.notify();
     }
@@ -89,23 +89,23 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Discards the high watermark stored before a restart if the unclean election in epoch `unclean` invalidated it.
-    pub fn forget_shown(&self, key: PartitionKey, unclean: LeaderEpoch) {
+    pub fn discard_stored_high_watermark(&self, key: PartitionKey, unclean: LeaderEpoch) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(slot) = state.slot(key)
             && let Some(partition) = state.partition(slot)
         {
-            partition.forget_shown(unclean);
+            partition.discard_recovered_hw(unclean);
         }
     }
 
     /// Resets the high watermark of a replicated partition at startup. The other replicas' positions are unknown, so
     /// consumers see no records until the partition has a leader.
-    pub fn hide(&self, key: PartitionKey) {
+    pub fn reset_high_watermark(&self, key: PartitionKey) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(slot) = state.slot(key)
             && let Some(partition) = state.partition(slot)
         {
-            partition.hide();
+            partition.reset_high_watermark();
         }
     }
 
@@ -114,7 +114,7 @@ impl<D: Disk> Shard<D> {
         {
             let mut state = self.inner.state.borrow_mut();
             let Some(slot) = state.slot(key) else { return };
-            if !state.partition(slot).is_some_and(|partition| partition.show_to(to)) {
+            if !state.partition(slot).is_some_and(|partition| partition.advance_high_watermark(to)) {
                 return;
             }
             state.note_change(slot);
@@ -124,15 +124,15 @@ impl<D: Disk> Shard<D> {
 
     /// The offsets of the local replica, or `None` if the shard does not host the partition.
     #[must_use]
-    pub fn replica_ends(&self, key: PartitionKey) -> Option<ReplicaEnds> {
+    pub fn replica_offsets(&self, key: PartitionKey) -> Option<ReplicaOffsets> {
         let state = self.inner.state.borrow();
         let partition = state.by_key(key)?;
-        let (ends, last) = (&partition.ends, partition.log_end().plus(-1));
-        Some(ReplicaEnds {
+        let (ends, last) = (&partition.offsets, partition.log_end().plus(-1));
+        Some(ReplicaOffsets {
             log_start: ends.log_start(),
             high_watermark: ends.high_watermark(),
             durable: ends.durable(),
-            offered: partition.in_flight.end().unwrap_or(ends.durable()),
+            replicable: partition.in_flight.end().unwrap_or(ends.durable()),
             log_end: ends.log_end(),
             last_epoch: epoch_before(partition.epochs.epoch_of(last), ends.log_start() < ends.log_end()),
         })
@@ -141,8 +141,8 @@ impl<D: Disk> Shard<D> {
     /// Whether a partition is quarantined after journal corruption. It rejects appends until the leader has told it
     /// where to truncate.
     #[must_use]
-    pub fn is_fenced(&self, key: PartitionKey) -> bool {
-        self.inner.state.borrow().by_key(key).is_some_and(|partition| partition.fenced)
+    pub fn is_quarantined(&self, key: PartitionKey) -> bool {
+        self.inner.state.borrow().by_key(key).is_some_and(|partition| partition.quarantined)
     }
 
     /// The partitions that recovery quarantined and that wait for a leader.
@@ -160,10 +160,12 @@ impl<D: Disk> Shard<D> {
     /// The partitions led by this broker that reject appends even while the shard is online, because a file write
     /// failed or they are quarantined.
     #[must_use]
-    pub fn unwritable(&self) -> Vec<PartitionKey> {
+    pub fn unwritable_leader_partitions(&self) -> Vec<PartitionKey> {
         let state = self.inner.state.borrow();
-        let led = state.flawed().filter(|partition| partition.role == Role::Leads);
-        led.filter(|partition| partition.offline || partition.fenced).map(|partition| partition.key).collect()
+        let led = state.unhealthy_partitions().filter(|partition| partition.role == Role::Leader);
+        led.filter(|partition| partition.offline || partition.quarantined)
+            .map(|partition| partition.key)
+            .collect()
     }
 
     /// The latest known leader epoch of a partition.
@@ -177,14 +179,14 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn follows(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         let state = self.inner.state.borrow();
-        state.by_key(key).is_some_and(|p| p.role == Role::Follows || p.leader_epoch > epoch)
+        state.by_key(key).is_some_and(|p| p.role == Role::Follower || p.leader_epoch > epoch)
     }
 
     /// The leader epoch of the record before an offset; −1 if there is none.
     #[must_use]
     pub fn epoch_before(&self, key: PartitionKey, offset: Offset) -> LeaderEpoch {
         let state = self.inner.state.borrow();
-        let partition = state.by_key(key).filter(|p| offset > p.ends.log_start());
+        let partition = state.by_key(key).filter(|p| offset > p.offsets.log_start());
         epoch_before(partition.and_then(|p| p.epochs.epoch_of(offset.plus(-1))), true)
     }
 
@@ -207,11 +209,11 @@ impl<D: Disk> Shard<D> {
     /// preceding record has epoch `before`. The result is lower than `to` if that epoch ends earlier here, because this
     /// log may contain epochs that the leader never saw (KIP-279).
     #[must_use]
-    pub fn agreed_end(&self, key: PartitionKey, before: LeaderEpoch, to: Offset) -> Offset {
+    pub fn follower_truncation_offset(&self, key: PartitionKey, before: LeaderEpoch, to: Offset) -> Offset {
         let state = self.inner.state.borrow();
         let Some(partition) = state.by_key(key) else { return to };
         let ended = partition.epochs.end_offset_for(before, partition.log_end());
-        ended.map_or(to, |ended| to.min(ended.end)).max(partition.ends.log_start())
+        ended.map_or(to, |ended| to.min(ended.end)).max(partition.offsets.log_start())
     }
 
     /// Like [`Shard::read`], but reads up to the locally durable offset instead of the high watermark. Returns at least
@@ -219,45 +221,46 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub async fn read_copy(
+    pub async fn read_for_replica(
         &self,
         key: PartitionKey,
         from: Offset,
         max_bytes: usize,
-    ) -> Result<Fetched<D::Chunk>, FetchError> {
-        self.read_copy_of(key, from..Offset(i64::MAX), max_bytes).await
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        self.read_range_for_replica(key, from..Offset(i64::MAX), max_bytes).await
     }
 
     /// Like [`Shard::read_for_replica`], but stops at the end of `offsets`.
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub async fn read_copy_of(
+    pub async fn read_range_for_replica(
         &self,
         key: PartitionKey,
         offsets: Range<Offset>,
         max_bytes: usize,
-    ) -> Result<Fetched<D::Chunk>, FetchError> {
-        self.read_as(Reader::Replica(offsets.end), key, offsets.start, (max_bytes, true)).await
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        self.read_as(ReaderKind::Replica(offsets.end), key, offsets.start, (max_bytes, true)).await
     }
 
     /// Like [`Shard::read_for_replica`], but also serves batches whose journal write is still in flight.
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub async fn read_early(
+    pub async fn read_including_in_flight(
         &self,
         key: PartitionKey,
         from: Offset,
         max_bytes: usize,
-    ) -> Result<Fetched<D::Chunk>, FetchError> {
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
         {
             let state = self.inner.state.borrow();
-            if let Some(partition) = state.by_key(key).filter(|p| from >= p.ends.durable()) {
-                let bounds = Bounds::of(partition);
+            if let Some(partition) = state.by_key(key).filter(|p| from >= p.offsets.durable()) {
+                let bounds = LogBounds::of(partition);
                 let (slices, aborted) = (SmallVec::new(), Vec::new());
-                let mut fetched = Fetched { bounds, next: from, slices, bytes: 0, full: false, aborted };
-                for batch in partition.in_flight.from(from) {
+                let mut fetched =
+                    FetchedBatches { bounds, next: from, slices, bytes: 0, full: false, aborted };
+                for batch in partition.in_flight.iter_from(from) {
                     fetched.full = fetched.bytes > 0 && fetched.bytes + batch.bytes as usize > max_bytes;
                     if fetched.full {
                         break;
@@ -269,51 +272,51 @@ impl<D: Disk> Shard<D> {
                 return Ok(fetched);
             }
         }
-        match self.read_in_memory(Reader::Replica(Offset(i64::MAX)), key, from, (max_bytes, true))? {
+        match self.try_read_as(ReaderKind::Replica(Offset(i64::MAX)), key, from, (max_bytes, true))? {
             Ok(fetched) => Ok(fetched),
             // Box the rare disk read. Otherwise its 5 KiB future is copied for every follower and message.
-            Err(_) => Box::pin(self.read_copy(key, from, max_bytes)).await,
+            Err(_) => Box::pin(self.read_for_replica(key, from, max_bytes)).await,
         }
     }
 
     /// Makes the batches of a sealed frame available to followers while the frame is being written.
-    pub(crate) fn share(&self, flight: &Flight<D>) {
+    pub(crate) fn publish_to_followers(&self, flight: &InFlightFrame<D>) {
         if !self.inner.has_replicas.get() {
             return;
         }
         let mut guard = self.inner.state.borrow_mut();
         let state = &mut *guard;
         for entry in flight.entries.iter().filter(|entry| entry.bytes > 0) {
-            let Some(partition) = state.partition(entry.slot).filter(|p| p.role != Role::Alone) else {
+            let Some(partition) = state.partition(entry.slot).filter(|p| p.role != Role::SoleReplica) else {
                 continue;
             };
-            let slices = batch_slices(entry, &flight.chunks, &flight.blocks);
+            let slices = batch_slices(entry, &flight.chunks, &flight.extents);
             let FrameEntry { base_offset, last_offset, bytes, .. } = *entry;
             partition
                 .in_flight
-                .push(partition.ends.durable(), Flying { base_offset, last_offset, bytes, slices });
-            if partition.role == Role::Leads && state.changes.offered.last() != Some(&entry.slot) {
-                state.changes.offered.push(entry.slot);
+                .push(partition.offsets.durable(), InFlightBatch { base_offset, last_offset, bytes, slices });
+            if partition.role == Role::Leader && state.changes.replicable.last() != Some(&entry.slot) {
+                state.changes.replicable.push(entry.slot);
             }
         }
-        if !state.changes.offered.is_empty() {
-            self.inner.offered.notify();
+        if !state.changes.replicable.is_empty() {
+            self.inner.replication_wakeup.notify();
         }
     }
 
     /// Notified when new batches can be sent to followers, before they are durable locally.
     #[must_use]
-    pub fn offered_signal(&self) -> &Signal {
-        &self.inner.offered
+    pub fn replicable_signal(&self) -> &Signal {
+        &self.inner.replication_wakeup
     }
 
     /// Returns the partitions that have had new batches for followers since the last call, possibly with duplicates.
     #[must_use]
-    pub fn take_offered(&self) -> SmallVec<[PartitionKey; 4]> {
+    pub fn take_replicable(&self) -> SmallVec<[PartitionKey; 4]> {
         let mut state = self.inner.state.borrow_mut();
-        let mut slots = std::mem::take(&mut state.changes.offered);
+        let mut slots = std::mem::take(&mut state.changes.replicable);
         let keys = slots.drain(..).filter_map(|slot| Some(state.partition(slot)?.key)).collect();
-        state.changes.offered = slots;
+        state.changes.replicable = slots;
         keys
     }
 
@@ -324,22 +327,22 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// See [`AppendError`]. Batches appended earlier are kept. [`AppendError::NonContiguous`] is also returned for a
     /// batch that starts 2^40 or more offsets after `from`, or has a negative last offset delta.
-    pub async fn copy_batch(
+    pub async fn append_replicated_batch(
         &self,
         now: impl Fn() -> Now,
         (key, epoch, from): (PartitionKey, LeaderEpoch, Offset),
-        purpose: Purpose,
+        purpose: AppendPurpose,
         batch: &[u8],
     ) -> Result<Appended, AppendError> {
-        let header = header_of_copy(batch, from)?;
+        let header = replicated_batch_header(batch, from)?;
         loop {
             if self.leader_epoch(key) > Some(epoch) && !planted(Bug::FollowOlderLeader) {
                 return Err(AppendError::NotLeader);
             }
-            let ends = self.replica_ends(key).ok_or(AppendError::UnknownPartition)?;
+            let ends = self.replica_offsets(key).ok_or(AppendError::UnknownPartition)?;
             let gap = gap_before(header, ends.log_end, Some(ends.last_epoch));
-            match self.append_copy(purpose, now(), key, gap.as_deref().unwrap_or(batch)) {
-                Err(AppendError::NoRoom) => self.room().await,
+            match self.append_as_follower(purpose, now(), key, gap.as_deref().unwrap_or(batch)) {
+                Err(AppendError::Backpressure) => self.wait_for_capacity().await,
                 Ok(_) if gap.is_some() => {}
                 appended => return appended,
             }
@@ -350,12 +353,18 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`Shard::truncate`].
-    pub async fn cut_near(&self, key: PartitionKey, to: Offset, epoch: LeaderEpoch) -> Result<(), CutError> {
-        match self.cut(key, to, epoch).await {
-            Err(CutError::NoBoundary(_)) => {}
+    pub async fn truncate_to_batch_boundary(
+        &self,
+        key: PartitionKey,
+        to: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<(), TruncateError> {
+        match self.truncate(key, to, epoch).await {
+            Err(TruncateError::NotBatchBoundary(_)) => {}
             result => return result,
         }
-        let spanning = self.read_copy(key, to, 0).await.map_err(|_| CutError::NoBoundary(to))?;
+        let spanning =
+            self.read_for_replica(key, to, 0).await.map_err(|_| TruncateError::NotBatchBoundary(to))?;
         let header: Vec<u8> = spanning
             .slices
             .iter()
@@ -363,7 +372,12 @@ impl<D: Disk> Shard<D> {
             .take(crate::record::HEADER_BYTES)
             .collect();
         let first = BatchHeader::peek(&header).map(BatchHeader::base_offset);
-        self.cut(key, first.filter(|first| *first < to).ok_or(CutError::NoBoundary(to))?, epoch).await
+        self.truncate(
+            key,
+            first.filter(|first| *first < to).ok_or(TruncateError::NotBatchBoundary(to))?,
+            epoch,
+        )
+        .await
     }
 
     /// The ticket that covers everything appended so far.
@@ -376,9 +390,9 @@ impl<D: Disk> Shard<D> {
     /// Whether the high watermark has reached the start of this leader's epoch, so that consumers see every record that
     /// a previous leader may have exposed.
     #[must_use]
-    pub fn is_shown(&self, key: PartitionKey) -> bool {
+    pub fn high_watermark_reached_epoch_start(&self, key: PartitionKey) -> bool {
         let state = self.inner.state.borrow();
-        state.by_key(key).is_none_or(|p| p.ends.high_watermark() >= p.led_from)
+        state.by_key(key).is_none_or(|p| p.offsets.high_watermark() >= p.leader_start_offset)
     }
 
     /// Waits until everything appended so far is committed. Returns false if this broker's leadership ends first.
@@ -395,8 +409,8 @@ impl<D: Disk> Shard<D> {
     pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
         let state = self.inner.state.borrow();
         match state.by_key(key) {
-            Some(p) if p.role != Role::Follows => Some((p.leader_epoch, p.ends.high_watermark())),
-            None if state.left.contains_key(&key) => None,
+            Some(p) if p.role != Role::Follower => Some((p.leader_epoch, p.offsets.high_watermark())),
+            None if state.moved_away.contains_key(&key) => None,
             _ => Some((LeaderEpoch(-1), Offset::ZERO)),
         }
     }
@@ -421,11 +435,11 @@ impl<D: Disk> Shard<D> {
 }
 
 /// Parses and range-checks the header of a batch in a replication request that starts at `from`.
-pub(super) fn header_of_copy(batch: &[u8], from: Offset) -> Result<&BatchHeader, AppendError> {
+pub(super) fn replicated_batch_header(batch: &[u8], from: Offset) -> Result<&BatchHeader, AppendError> {
     let is_valid = |header: &&BatchHeader| {
-        header.last_offset_delta() >= 0 && header.base_offset() < from.plus(COPY_OFFSETS_MAX)
+        header.last_offset_delta() >= 0 && header.base_offset() < from.plus(REPLICATE_OFFSET_SPAN_MAX)
     };
-    BatchHeader::peek(batch).filter(is_valid).ok_or(AppendError::NotNext)
+    BatchHeader::peek(batch).filter(is_valid).ok_or(AppendError::NonContiguous)
 }
 
 /// Builds the next empty filler batch if there is a gap between the log `end` and the batch with `header`. `last` is

@@ -25,7 +25,7 @@ pub struct ShardSettings {
     /// A durable topic's batch is written directly to its segment if its whole blocks total at least this many bytes.
     pub extent_bytes_min: usize,
     /// Replaces `extent_bytes_min` in a reused segment file, where an extent needs no separate flush.
-    pub extent_bytes_min_used: usize,
+    pub extent_bytes_min_reused: usize,
     /// Deleted segment files smaller than this are not kept for reuse.
     pub reuse_bytes_min: u64,
     /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
@@ -51,7 +51,7 @@ pub struct ShardSettings {
 const EXTENT_BYTES_MIN: usize = IO_BYTES_MAX / 2;
 
 /// Below this size, an extent's extra write alone costs more than writing the bytes twice.
-const EXTENT_BYTES_MIN_USED: usize = 40 * 1024;
+const EXTENT_BYTES_MIN_REUSED: usize = 40 * 1024;
 
 /// The default minimum size for copying a closed segment directly to a follower's files. Adopting the copy takes eight
 /// flushes, and a disk writes about this many bytes in that time.
@@ -67,7 +67,7 @@ impl Default for ShardSettings {
             caches_reads: true,
             frame_bytes_early: 256 * 1024,
             extent_bytes_min: EXTENT_BYTES_MIN,
-            extent_bytes_min_used: EXTENT_BYTES_MIN_USED,
+            extent_bytes_min_reused: EXTENT_BYTES_MIN_REUSED,
             reuse_bytes_min: 1024 * 1024,
             adopted_bytes_min: ADOPTED_BYTES_MIN,
             producer_expiration_ms: 86_400_000,

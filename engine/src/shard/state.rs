@@ -4,7 +4,7 @@ use crate::shard::checkpoint::state::CheckpointState;
 use crate::shard::health::offline_state::OfflineState;
 use crate::shard::health::state::HealthState;
 use crate::shard::journal::state::JournalState;
-use crate::shard::reads::state::{Loads, ReadingState};
+use crate::shard::reads::state::{ActiveLoads, ReadingState};
 use crate::shard::segments::state::SegmentsState;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,24 +12,24 @@ use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
 
-use super::large::Large;
+use super::large::LargeBatch;
 use super::settings::{CoreState, ShardSettings};
 use super::storage_refusals::StorageRefusals;
 use crate::base::{CoreId, Now, PartitionKey, Signal};
 use crate::config::CleanerSettings;
 use crate::io::Disk;
 use crate::journal::FrameBuilder;
-use crate::partition::copied::CopiedSegment;
 use crate::partition::hosted::{Partition, SharedSettings};
+use crate::partition::incoming_segment::IncomingSegment;
 use crate::partition::stored::PartitionState;
-use crate::partition::tail::Tails;
+use crate::partition::tail::TailFrames;
 use crate::shard::damage::scrub_state::{ScrubLimits, ScrubState};
 use crate::shard::health::counters::ShardStats;
 use crate::shard::health::shard_clock::ShardClock;
 
 /// One core's partitions, journal and reads. Cloning gives another handle to the same shard.
 ///
-/// Call [`recover`](super::recover), [`Shard::open`] and [`Shard::start_tasks`] once each, in that order, and
+/// Call [`recover`](super::recover), [`Shard::open_transactions`] and [`Shard::start_tasks`] once each, in that order, and
 /// [`Shard::close`] at shutdown.
 pub struct Shard<D: Disk> {
     pub(super) inner: Rc<Inner<D>>,
@@ -49,7 +49,7 @@ pub(crate) struct Inner<D: Disk> {
     /// The sequence number of the last acknowledged frame.
     pub(super) durable: Cell<u64>,
     /// The active journal file failed, so the frames in flight must be rewritten to another file.
-    pub(super) broken: Cell<bool>,
+    pub(super) journal_failed: Cell<bool>,
     pub(super) offline: OfflineState,
     /// Shutdown has begun and appends are rejected.
     pub(super) draining: Cell<bool>,
@@ -64,7 +64,7 @@ pub(crate) struct Inner<D: Disk> {
     /// The number of readers that have segment files open.
     pub(super) readers: Cell<usize>,
     /// Notified when a segment reader finishes.
-    pub(super) read: Signal,
+    pub(super) reader_finished: Signal,
     pub(super) now: Cell<Now>,
     pub(super) clock: ShardClock,
     pub(super) producer_expiration_ms: Cell<u64>,
@@ -72,20 +72,20 @@ pub(crate) struct Inner<D: Disk> {
     /// Notified when a group commit completes or the shard goes offline.
     pub(super) committed: Signal,
     /// Notified when new batches are available to send to followers.
-    pub(super) offered: Signal,
+    pub(super) replication_wakeup: Signal,
     /// Wakes the commit workers: the open frame got its first entry or is large enough to seal, a frame was
     /// acknowledged, or the shard is closing.
-    pub(super) work: Signal,
+    pub(super) commit_wakeup: Signal,
     /// Notified when a commit worker clears `placing`.
     pub(super) placed: Signal,
     /// Wakes the segment writer, the checkpointer and the task that preallocates journal files.
-    pub(super) written: Signal,
+    pub(super) writer_wakeup: Signal,
     /// Notified when buffer memory is freed or the open frame is sealed, so that blocked appends can retry.
-    pub(super) room: Signal,
+    pub(super) capacity_freed: Signal,
     /// Notified when the ring of journal files changes, a partition is unlocked, or a flush or checkpoint ends.
     pub(super) files: Signal,
     /// Notified when a reader requests read-ahead.
-    pub(super) ahead: Signal,
+    pub(super) read_ahead_wakeup: Signal,
     /// Notified when a page has been read from disk.
     pub(super) loaded: Signal,
     /// Notified on every clock tick and when the shard closes.
@@ -96,7 +96,7 @@ pub(crate) struct Inner<D: Disk> {
     pub(super) cleaner: Cell<CleanerSettings>,
     /// A partition is being compacted.
     pub(super) cleaning: Cell<bool>,
-    pub(super) loads: RefCell<Loads>,
+    pub(super) loads: RefCell<ActiveLoads>,
     /// Some partition has, or had, a replica on another broker.
     pub(super) has_replicas: Cell<bool>,
 }
@@ -107,41 +107,41 @@ pub(crate) struct State<D: Disk> {
     pub(super) by_key: FxHashMap<PartitionKey, u32>,
     /// Partitions that moved to another core. Their last state stays in this core's checkpoints until the new core's
     /// checkpoints include them.
-    pub(super) left: BTreeMap<PartitionKey, Option<Box<PartitionState>>>,
+    pub(super) moved_away: BTreeMap<PartitionKey, Option<Box<PartitionState>>>,
     /// Closed segments being copied from leaders. The value is `None` while a task has claimed the segment.
-    pub(super) copied: FxHashMap<PartitionKey, Option<Box<CopiedSegment<D>>>>,
-    pub(super) copied_so_far: u64,
+    pub(super) segment_copies: FxHashMap<PartitionKey, Option<Box<IncomingSegment<D>>>>,
+    pub(super) segment_copy_counter: u64,
     pub(super) frame: FrameBuilder<D::Buf>,
     /// The sequence number that the open frame will get.
     pub(super) sequence: u64,
-    pub(super) tails: Tails,
+    pub(super) tails: TailFrames,
     pub(super) stats: ShardStats,
     pub(super) shared: SharedSettings,
-    pub(super) changes: Changes,
+    pub(super) changes: PartitionChanges,
     /// The most recent batch that was too large for the buffer pool.
-    pub(super) large: Option<Large>,
+    pub(super) large: Option<LargeBatch>,
     pub(super) journal: JournalState<D>,
     pub(super) segments: SegmentsState<D>,
     pub(super) checkpoints: CheckpointState,
     pub(super) reading: ReadingState<D>,
     pub(super) health: HealthState,
-    pub(super) remembered: Remembered,
+    pub(super) producer_counts: ProducerCounts,
     pub(super) storage_refusals: StorageRefusals,
     /// Some partition is or was corrupt, quarantined or offline. While false, scans for such partitions are skipped.
-    pub(super) had_flaws: bool,
+    pub(super) had_unhealthy_partitions: bool,
 }
 
 /// Upper bounds on the producers and open transactions in all of a core's partitions. Removals are not tracked; the
 /// exact numbers are recounted only when a bound reaches its limit.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Remembered {
+pub(super) struct ProducerCounts {
     pub(super) producers: usize,
-    pub(super) open: usize,
+    pub(super) open_transactions: usize,
 }
 
 impl<D: Disk> Inner<D> {
     /// Whether no frame is in flight.
-    pub(super) fn is_settled(&self, state: &State<D>) -> bool {
+    pub(super) fn has_no_frames_in_flight(&self, state: &State<D>) -> bool {
         self.durable.get() + 1 == state.sequence
     }
 
@@ -165,9 +165,9 @@ impl<D: Disk> State<D> {
     }
 
     /// Partitions that are corrupt, quarantined or offline.
-    pub(super) fn flawed(&self) -> impl Iterator<Item = &Partition<D>> {
-        let candidates = if self.had_flaws { &self.partitions[..] } else { &[] };
-        candidates.iter().flatten().map(|partition| &**partition).filter(|partition| partition.is_flawed())
+    pub(super) fn unhealthy_partitions(&self) -> impl Iterator<Item = &Partition<D>> {
+        let candidates = if self.had_unhealthy_partitions { &self.partitions[..] } else { &[] };
+        candidates.iter().flatten().map(|partition| &**partition).filter(|partition| partition.is_unhealthy())
     }
 
     pub(super) fn insert(&mut self, partition: Partition<D>) -> u32 {
@@ -175,38 +175,38 @@ impl<D: Disk> State<D> {
         let before = self.by_key.insert(partition.key, slot);
         assert!(before.is_none(), "partition {} is already hosted", partition.key);
         let (producers, open) = (partition.producers.len(), partition.producers.open_len());
-        self.had_flaws |= partition.is_flawed();
+        self.had_unhealthy_partitions |= partition.is_unhealthy();
         self.partitions.push(Some(Box::new(partition)));
-        self.remember_producers(producers, open);
+        self.track_new_producers(producers, open);
         slot
     }
 }
 
 impl<D: Disk> Shard<D> {
-    /// Builds a shard without journal files, for recovery to replay into. [`Shard::open`] applies the settings later.
+    /// Builds a shard without journal files, for recovery to replay into. [`Shard::open_transactions`] applies the settings later.
     pub(super) fn assemble(disk: D, core: CoreState, now: Now) -> Shard<D> {
         let settings = ShardSettings::default();
         let mut state = State {
             partitions: Vec::new(),
             by_key: FxHashMap::default(),
-            left: BTreeMap::new(),
-            copied: FxHashMap::default(),
-            copied_so_far: 0,
+            moved_away: BTreeMap::new(),
+            segment_copies: FxHashMap::default(),
+            segment_copy_counter: 0,
             frame: FrameBuilder::new(),
             sequence: core.next_sequence,
-            tails: Tails::default(),
+            tails: TailFrames::default(),
             stats: ShardStats::default(),
             shared: SharedSettings::default(),
-            changes: Changes::default(),
+            changes: PartitionChanges::default(),
             large: None,
             journal: JournalState::new(core.next_sequence, core.incarnation),
             segments: SegmentsState::new(disk.files_max()),
             checkpoints: CheckpointState::new(core.checkpoint_generation),
             reading: ReadingState::default(),
             health: HealthState::new(settings.space),
-            remembered: Remembered::default(),
+            producer_counts: ProducerCounts::default(),
             storage_refusals: StorageRefusals::default(),
-            had_flaws: false,
+            had_unhealthy_partitions: false,
         };
         for (hosted, partition) in core.partitions {
             let partition = Partition::from_state(hosted, partition, &mut state.shared);
@@ -221,7 +221,7 @@ impl<D: Disk> Shard<D> {
                 settings,
                 durable: Cell::new(core.next_sequence - 1),
                 state: RefCell::new(state),
-                broken: Cell::new(false),
+                journal_failed: Cell::new(false),
                 offline: OfflineState::default(),
                 draining: Cell::new(false),
                 closing: Cell::new(false),
@@ -229,18 +229,18 @@ impl<D: Disk> Shard<D> {
                 checkpointing: Cell::new(false),
                 flushing: Cell::new(false),
                 readers: Cell::new(0),
-                read: Signal::new(),
+                reader_finished: Signal::new(),
                 now: Cell::new(now),
                 clock: ShardClock::new(now),
                 committed: Signal::new(),
-                offered: Signal::new(),
+                replication_wakeup: Signal::new(),
                 has_replicas: Cell::new(false),
-                work: Signal::new(),
+                commit_wakeup: Signal::new(),
                 placed: Signal::new(),
-                written: Signal::new(),
-                room: Signal::new(),
+                writer_wakeup: Signal::new(),
+                capacity_freed: Signal::new(),
                 files: Signal::new(),
-                ahead: Signal::new(),
+                read_ahead_wakeup: Signal::new(),
                 loaded: Signal::new(),
                 ticked: Signal::new(),
                 deleted: Signal::new(),
@@ -255,11 +255,11 @@ impl<D: Disk> Shard<D> {
 
 /// Partition changes that have not been reported yet.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub(crate) struct PartitionChanges {
     /// The slots of changed partitions, without duplicates.
     pub(super) slots: Vec<u32>,
     /// The slots of partitions with new batches for followers that are not yet durable locally.
-    pub(super) offered: Vec<u32>,
+    pub(super) replicable: Vec<u32>,
     /// Partitions that were removed from the shard.
-    pub(super) gone: Vec<PartitionKey>,
+    pub(super) removed: Vec<PartitionKey>,
 }

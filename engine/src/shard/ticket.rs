@@ -39,7 +39,7 @@ impl<D: Disk> Shard<D> {
 
     /// How long the oldest unacknowledged frame has been waiting for the disk, or zero if there is none.
     #[must_use]
-    pub fn flight_time(&self) -> Duration {
+    pub fn oldest_frame_age(&self) -> Duration {
         let oldest = self.inner.state.borrow().journal.oldest_in_flight();
         oldest.map_or(Duration::ZERO, |oldest| self.inner.disk.now().since(oldest))
     }
@@ -63,7 +63,7 @@ impl<D: Disk> Shard<D> {
 
     /// Waits until `ticket` may be acknowledged, even while the shard is offline. An accepted append is retried until
     /// it is durable or the process exits.
-    pub async fn until_certain(&self, ticket: Ticket) {
+    pub async fn until_eventually_durable(&self, ticket: Ticket) {
         loop {
             let wait = self.inner.committed.wait();
             if self.durable() >= ticket {

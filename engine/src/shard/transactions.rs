@@ -3,13 +3,13 @@
 //! Transactional batches are appended like any others. The caller first checks with the transaction coordinator, and
 //! passes a [`Verification`] so that the append can detect a marker written since that check (KIP-890).
 
-use super::append::{AppendError, Appended, Let};
+use super::append::{AppendError, Appended, TxnCheck};
 use super::state::Shard;
 use crate::base::{Now, Offset, PartitionKey, Verification};
 use crate::io::Disk;
 use crate::log::producers::{ProducerEntry, Verdict};
 use crate::record::{BatchHeader, EndMarker};
-use crate::shard::health::space::Purpose;
+use crate::shard::health::space::AppendPurpose;
 
 /// A transaction marker: the control batch that commits or aborts a transaction in one partition (KIP-98).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,7 +53,7 @@ impl<D: Disk> Shard<D> {
         // Duplicate and invalid batches are never appended, so they need no verification.
         let is_new = producers.check(header) == Ok(Verdict::Append);
         let last_marker = entry.and_then(ProducerEntry::last_marker);
-        (!is_open && is_new).then_some(unasked(last_marker))
+        (!is_open && is_new).then_some(marker_only_verification(last_marker))
     }
 
     /// Like [`Shard::append`], for a transactional batch that the coordinator has verified.
@@ -68,7 +68,7 @@ impl<D: Disk> Shard<D> {
         batch: &[u8],
         verification: Verification,
     ) -> Result<Appended, AppendError> {
-        self.append_if(Purpose::Produce, Let::Verified(verification), now, key, batch)
+        self.append_with_txn_check(AppendPurpose::Produce, TxnCheck::Verified(verification), now, key, batch)
     }
 
     /// Appends a transactional offset commit for the group coordinator. It always needs verification, even if the
@@ -83,7 +83,7 @@ impl<D: Disk> Shard<D> {
         batch: &[u8],
         verification: Verification,
     ) -> Result<Appended, AppendError> {
-        self.append_if(Purpose::Commit, Let::Verified(verification), now, key, batch)
+        self.append_with_txn_check(AppendPurpose::Commit, TxnCheck::Verified(verification), now, key, batch)
     }
 
     /// Captures a producer's last marker, so that a later append can detect whether its transaction has ended. Call it
@@ -92,7 +92,7 @@ impl<D: Disk> Shard<D> {
     pub fn verification_of(&self, key: PartitionKey, producer_id: i64) -> Verification {
         let state = self.inner.state.borrow();
         let entry = state.by_key(key).and_then(|partition| partition.producers.get(producer_id));
-        unasked(entry.and_then(ProducerEntry::last_marker))
+        marker_only_verification(entry.and_then(ProducerEntry::last_marker))
     }
 
     /// Appends a transaction marker. It is written even if the producer has no open transaction here, so that the
@@ -109,7 +109,13 @@ impl<D: Disk> Shard<D> {
     ) -> Result<Appended, AppendError> {
         let end = EndMarker { committed: marker.committed, coordinator_epoch: marker.coordinator_epoch };
         let batch = end.batch(marker.producer_id, marker.producer_epoch, now.wall);
-        self.append_if(Purpose::Commit, Let::End(marker.transaction_version), now, key, &batch)
+        self.append_with_txn_check(
+            AppendPurpose::Commit,
+            TxnCheck::Marker(marker.transaction_version),
+            now,
+            key,
+            &batch,
+        )
     }
 
     /// The producer's open transaction in this partition, if any.
@@ -123,11 +129,11 @@ impl<D: Disk> Shard<D> {
     /// The last stable offset (LSO), below which every transaction has ended. It never exceeds the high watermark.
     #[must_use]
     pub fn last_stable_offset(&self, key: PartitionKey) -> Option<Offset> {
-        Some(self.inner.state.borrow().by_key(key)?.ends.last_stable())
+        Some(self.inner.state.borrow().by_key(key)?.offsets.last_stable())
     }
 }
 
 /// A verification that checks only the last marker, because no coordinator has supplied its epoch.
-fn unasked(marker: Option<Offset>) -> Verification {
+fn marker_only_verification(marker: Option<Offset>) -> Verification {
     Verification::After { marker, coordinator_epoch: i32::MAX }
 }

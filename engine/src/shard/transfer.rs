@@ -5,7 +5,7 @@ use futures_util::future::{OptionFuture, join, join4};
 use crate::io::{Disk, DiskFault, DiskResult};
 
 /// The maximum number of concurrent writes per call.
-const AT_ONCE: usize = 8;
+const CONCURRENT_WRITES: usize = 8;
 
 /// Writes `chunks` consecutively from position `at`, and returns the position after them.
 ///
@@ -23,7 +23,7 @@ pub(super) async fn write_chunks<D: Disk>(
         disk.write(file, position, chunk.clone()).await?;
         return Ok(position + chunk.len() as u64);
     }
-    for group in chunks.chunks(AT_ONCE) {
+    for group in chunks.chunks(CONCURRENT_WRITES) {
         let mut next = group.iter();
         let mut write = || {
             OptionFuture::from(next.next().map(|chunk| {

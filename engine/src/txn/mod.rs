@@ -26,14 +26,16 @@
 //! - An abort that the producer did not request bumps the producer epoch.
 //! - A transactional id has at most one transition in flight. Requests that arrive meanwhile are queued.
 
-mod ask;
 mod coordinator;
-mod moves;
+mod request;
 mod state;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod transitions;
 
-pub use ask::{Answer, Ask, Effect, Ending, Producer, TransactionError, What};
-pub use coordinator::{Coordinator, Replayed};
-pub use state::{State, Transaction};
+pub use coordinator::{TxnCoordinator, TxnReplayOutcome};
+pub use request::{
+    ProducerIdAndEpoch, TransactionError, TxnEffect, TxnMarkers, TxnOperation, TxnRequest, TxnResponse,
+};
+pub use state::{Transaction, TxnState};

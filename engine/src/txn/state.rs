@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::ask::{Ending, Producer, TransactionError};
+use super::request::{ProducerIdAndEpoch, TransactionError, TxnMarkers};
 
-pub(super) const NOBODY: i64 = -1;
+pub(super) const NO_PRODUCER_ID: i64 = -1;
 
 pub(super) const NO_EPOCH: i16 = -1;
 
@@ -16,12 +16,12 @@ pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
 pub(super) const EPOCH_RETIRED: i16 = i16::MAX;
 
 /// The first `transaction.version` in which every commit or abort bumps the producer epoch (KIP-890).
-pub(super) const BUMPS: i16 = 2;
+pub(super) const EPOCH_BUMP_VERSION: i16 = 2;
 
 /// The lifecycle state of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[expect(missing_docs, reason = "Kafka's state names; see the diagram in the module overview")]
-pub enum State {
+pub enum TxnState {
     Empty,
     Ongoing,
     PrepareCommit,
@@ -32,44 +32,44 @@ pub enum State {
     PrepareEpochFence,
 }
 
-impl State {
+impl TxnState {
     /// All of Kafka's states, indexed by their stored code. Ringlog never keeps an id in the last two.
-    pub const ALL: [State; 8] = [
-        State::Empty,
-        State::Ongoing,
-        State::PrepareCommit,
-        State::PrepareAbort,
-        State::CompleteCommit,
-        State::CompleteAbort,
-        State::Dead,
-        State::PrepareEpochFence,
+    pub const ALL: [TxnState; 8] = [
+        TxnState::Empty,
+        TxnState::Ongoing,
+        TxnState::PrepareCommit,
+        TxnState::PrepareAbort,
+        TxnState::CompleteCommit,
+        TxnState::CompleteAbort,
+        TxnState::Dead,
+        TxnState::PrepareEpochFence,
     ];
 
     /// Returns Kafka's name for the state.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            State::Empty => "Empty",
-            State::Ongoing => "Ongoing",
-            State::PrepareCommit => "PrepareCommit",
-            State::PrepareAbort => "PrepareAbort",
-            State::CompleteCommit => "CompleteCommit",
-            State::CompleteAbort => "CompleteAbort",
-            State::Dead => "Dead",
-            State::PrepareEpochFence => "PrepareEpochFence",
+            TxnState::Empty => "Empty",
+            TxnState::Ongoing => "Ongoing",
+            TxnState::PrepareCommit => "PrepareCommit",
+            TxnState::PrepareAbort => "PrepareAbort",
+            TxnState::CompleteCommit => "CompleteCommit",
+            TxnState::CompleteAbort => "CompleteAbort",
+            TxnState::Dead => "Dead",
+            TxnState::PrepareEpochFence => "PrepareEpochFence",
         }
     }
 
     /// Parses Kafka's name for a state.
     #[must_use]
-    pub fn named(name: &str) -> Option<State> {
-        State::ALL.into_iter().find(|state| state.name() == name)
+    pub fn from_name(name: &str) -> Option<TxnState> {
+        TxnState::ALL.into_iter().find(|state| state.name() == name)
     }
 
     /// Whether a commit or abort has been decided and its markers are being written.
     #[must_use]
-    pub fn is_ending(self) -> bool {
-        matches!(self, State::PrepareCommit | State::PrepareAbort)
+    pub fn is_completing(self) -> bool {
+        matches!(self, TxnState::PrepareCommit | TxnState::PrepareAbort)
     }
 }
 
@@ -89,7 +89,7 @@ pub struct Transaction {
     /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
     /// The transaction's lifecycle state.
-    pub state: State,
+    pub state: TxnState,
     /// The partitions added to the transaction.
     pub partitions: BTreeSet<(String, i32)>,
     /// The transaction's start time in Unix milliseconds, or −1 if there is no transaction.
@@ -103,8 +103,8 @@ pub struct Transaction {
 impl Transaction {
     /// Returns the current producer id and epoch.
     #[must_use]
-    pub fn producer(&self) -> Producer {
-        Producer { id: self.producer_id, epoch: self.producer_epoch }
+    pub fn producer(&self) -> ProducerIdAndEpoch {
+        ProducerIdAndEpoch { id: self.producer_id, epoch: self.producer_epoch }
     }
 
     /// Whether the producer id has run out of epochs.
@@ -119,29 +119,36 @@ impl Transaction {
     }
 
     /// Returns the markers to write, or `None` unless a commit or abort is prepared.
-    pub(super) fn ending(&self, transactional_id: &str) -> Option<Ending> {
-        self.state.is_ending().then(|| Ending {
+    pub(super) fn markers(&self, transactional_id: &str) -> Option<TxnMarkers> {
+        self.state.is_completing().then(|| TxnMarkers {
             transactional_id: transactional_id.to_owned(),
             producer: self.producer(),
-            committed: self.state == State::PrepareCommit,
+            committed: self.state == TxnState::PrepareCommit,
             // Under version 2 a partition refuses a marker that does not raise the epoch of its open transaction.
-            version: if self.client_version >= BUMPS && self.producer_epoch != EPOCH_RETIRED { 2 } else { 0 },
+            version: if self.client_version >= EPOCH_BUMP_VERSION && self.producer_epoch != EPOCH_RETIRED {
+                2
+            } else {
+                0
+            },
             partitions: self.partitions.iter().cloned().collect(),
         })
     }
 
     /// Returns the state that follows once all markers are written.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
-        let state =
-            if self.state == State::PrepareCommit { State::CompleteCommit } else { State::CompleteAbort };
+        let state = if self.state == TxnState::PrepareCommit {
+            TxnState::CompleteCommit
+        } else {
+            TxnState::CompleteAbort
+        };
         let mut next = Transaction {
             state,
             partitions: BTreeSet::new(),
-            next_producer_id: NOBODY,
+            next_producer_id: NO_PRODUCER_ID,
             updated_ms: now_ms,
             ..self.clone()
         };
-        if self.next_producer_id != NOBODY {
+        if self.next_producer_id != NO_PRODUCER_ID {
             next.previous_producer_id = self.producer_id;
             (next.producer_id, next.producer_epoch) = (self.next_producer_id, 0);
         }

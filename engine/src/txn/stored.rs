@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use wire::DecodeError;
 use wire::stored::transaction::{Partitions, TransactionKey, TransactionValue};
 
-use super::ask::Record;
-use super::state::{EPOCH_RETIRED, NO_EPOCH, State, Transaction};
+use super::request::Record;
+use super::state::{EPOCH_RETIRED, NO_EPOCH, Transaction, TxnState};
 
 /// Encodes the state of a transactional id as a record. `None` produces a tombstone.
-pub(super) fn record(transactional_id: &str, transaction: Option<&Transaction>) -> Record {
-    (TransactionKey { transactional_id }.to_bytes(), transaction.map(value))
+pub(super) fn encode_record(transactional_id: &str, transaction: Option<&Transaction>) -> Record {
+    (TransactionKey { transactional_id }.to_bytes(), transaction.map(encode_value))
 }
 
-fn value(transaction: &Transaction) -> Vec<u8> {
+fn encode_value(transaction: &Transaction) -> Vec<u8> {
     let mut partitions: Vec<Partitions<'_>> = Vec::new();
     for (topic, partition) in &transaction.partitions {
         match partitions.last_mut().filter(|last| last.topic == topic) {
@@ -26,7 +26,7 @@ fn value(transaction: &Transaction) -> Vec<u8> {
         producer_epoch: transaction.producer_epoch,
         transaction_timeout_ms: transaction.timeout_ms,
         transaction_status: transaction.state as i8,
-        transaction_partitions: (transaction.state != State::Empty).then_some(partitions),
+        transaction_partitions: (transaction.state != TxnState::Empty).then_some(partitions),
         transaction_last_update_timestamp_ms: transaction.updated_ms,
         transaction_start_timestamp_ms: transaction.started_ms,
         previous_producer_id: transaction.previous_producer_id,
@@ -37,10 +37,10 @@ fn value(transaction: &Transaction) -> Vec<u8> {
 }
 
 /// Decodes a record value. Returns `None` if its state is unknown, `Dead` or `PrepareEpochFence`.
-pub(super) fn read(value: &[u8]) -> Result<Option<Transaction>, DecodeError> {
+pub(super) fn decode_value(value: &[u8]) -> Result<Option<Transaction>, DecodeError> {
     let value = TransactionValue::from_bytes(value)?;
-    let state = usize::try_from(value.transaction_status).ok().and_then(|at| State::ALL.get(at).copied());
-    let Some(state) = state.filter(|s| !matches!(s, State::Dead | State::PrepareEpochFence)) else {
+    let state = usize::try_from(value.transaction_status).ok().and_then(|at| TxnState::ALL.get(at).copied());
+    let Some(state) = state.filter(|s| !matches!(s, TxnState::Dead | TxnState::PrepareEpochFence)) else {
         return Ok(None);
     };
     let mut partitions = BTreeSet::new();

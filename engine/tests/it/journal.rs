@@ -3,9 +3,9 @@
 use engine::base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
 use engine::io::BLOCK;
 use engine::journal::{
-    BatchPlace, EntryKind, ExtentView, FILE_HEADER_BYTES, FRAME_BYTES_MAX, FileHeader, FrameBuilder,
-    FrameError, FrameView, JournalFile, NoMemory, Ring, ScanEnd, Shape, Stored, Verdict, file_name,
-    file_number, judge, may_be_of, next_incarnation,
+    BatchPlacement, BatchStorage, BlockSplit, EntryKind, ExtentView, FILE_HEADER_BYTES, FRAME_BYTES_MAX,
+    FileHeader, FrameBuilder, FrameError, FrameView, JournalFile, JournalRing, NoMemory, ScanEnd,
+    ScanVerdict, classify_scan_end, file_name, file_number, may_belong_to_core, next_incarnation,
 };
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use proptest::prelude::*;
@@ -17,8 +17,8 @@ fn batch(value_bytes: usize) -> Vec<u8> {
     builder.finish()
 }
 
-fn place(offset: i64) -> BatchPlace {
-    BatchPlace {
+fn place(offset: i64) -> BatchPlacement {
+    BatchPlacement {
         key: PartitionKey { topic: TopicId(uuid::Uuid::from_u128(5)), index: 3 },
         generation: 2,
         leader_epoch: LeaderEpoch(4),
@@ -152,9 +152,9 @@ fn only_relaxed_batches_need_no_flush() {
 
 #[test]
 fn what_lies_at_or_below_a_flush_mark_is_damage_and_above_it_torn() {
-    assert_eq!(judge(ScanEnd { missing: 8, flush_mark: 7 }), Verdict::Torn);
-    assert_eq!(judge(ScanEnd { missing: 8, flush_mark: 8 }), Verdict::Damaged);
-    assert_eq!(judge(ScanEnd { missing: 8, flush_mark: 11 }), Verdict::Damaged);
+    assert_eq!(classify_scan_end(ScanEnd { missing: 8, flush_mark: 7 }), ScanVerdict::Torn);
+    assert_eq!(classify_scan_end(ScanEnd { missing: 8, flush_mark: 8 }), ScanVerdict::Corrupt);
+    assert_eq!(classify_scan_end(ScanEnd { missing: 8, flush_mark: 11 }), ScanVerdict::Corrupt);
 }
 
 #[test]
@@ -182,16 +182,16 @@ fn a_file_header_holds_or_is_none() {
 #[test]
 fn a_file_is_used_again_only_when_a_checkpoint_covers_its_last_frame() {
     let bytes = FILE_HEADER_BYTES + 2 * BLOCK as u64;
-    let mut ring = Ring::new();
+    let mut ring = JournalRing::new();
     ring.add(JournalFile { number: 0, bytes });
     ring.add(JournalFile { number: 1, bytes });
-    assert_eq!(ring.place(1, BLOCK), None, "nothing is active yet");
+    assert_eq!(ring.reserve(1, BLOCK), None, "nothing is active yet");
     assert_eq!(ring.advance(1, BLOCK).map(|f| f.number), Some(0));
-    assert_eq!(ring.place(1, BLOCK).map(|(f, at)| (f.number, at)), Some((0, FILE_HEADER_BYTES)));
-    assert_eq!(ring.place(2, BLOCK).map(|(_, at)| at), Some(FILE_HEADER_BYTES + BLOCK as u64));
-    assert_eq!(ring.place(3, BLOCK), None, "full");
+    assert_eq!(ring.reserve(1, BLOCK).map(|(f, at)| (f.number, at)), Some((0, FILE_HEADER_BYTES)));
+    assert_eq!(ring.reserve(2, BLOCK).map(|(_, at)| at), Some(FILE_HEADER_BYTES + BLOCK as u64));
+    assert_eq!(ring.reserve(3, BLOCK), None, "full");
     assert_eq!(ring.advance(3, BLOCK).map(|f| f.number), Some(1));
-    assert!(ring.place(3, 2 * BLOCK).is_some());
+    assert!(ring.reserve(3, 2 * BLOCK).is_some());
     assert_eq!(ring.advance(4, BLOCK), None, "no free file");
     ring.trim(1);
     assert_eq!(ring.advance(4, BLOCK), None, "frame 2 is not covered");
@@ -202,22 +202,22 @@ fn a_file_is_used_again_only_when_a_checkpoint_covers_its_last_frame() {
 #[test]
 fn the_file_before_a_late_header_is_kept_until_a_start_needs_its_own_no_more() {
     let with_a_late_header = || {
-        let mut ring = Ring::new();
+        let mut ring = JournalRing::new();
         (0..2).for_each(|number| ring.add(JournalFile { number, bytes: 2 * BLOCK as u64 }));
         for sequence in 1..3 {
             ring.advance(sequence, BLOCK).expect("a file");
-            ring.place(sequence, BLOCK).expect("room");
+            ring.reserve(sequence, BLOCK).expect("room");
         }
-        assert!(ring.keep_last() && !ring.keep_last());
+        assert!(ring.pin_previous() && !ring.pin_previous());
         ring.trim(1);
         assert_eq!(ring.advance(3, BLOCK), None);
         ring
     };
     let mut flushed = with_a_late_header();
-    flushed.keep_none();
+    flushed.unpin();
     assert_eq!(flushed.advance(3, BLOCK).map(|file| file.number), Some(0));
     let mut failed = with_a_late_header();
-    failed.set_aside();
+    failed.fail_active();
     failed.trim(1);
     assert_eq!(failed.advance(3, BLOCK), None, "frame 2 may be gone with its header");
     failed.trim(2);
@@ -226,14 +226,14 @@ fn the_file_before_a_late_header_is_kept_until_a_start_needs_its_own_no_more() {
 
 /// A frame with one extent at `position`; the batch as it must lie in the segment; its middle.
 fn extent_frame(position: u64, value_bytes: usize) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
-    let place = BatchPlace { position, ..place(3) };
+    let place = BatchPlacement { position, ..place(3) };
     let mut whole = batch(value_bytes);
     BatchHeader::peek_mut(&mut whole).expect("a header").stamp(place.base_offset, place.leader_epoch);
     let mut builder = FrameBuilder::new();
     builder.push_extent(1, &place, &batch(value_bytes), 0, memory).expect("memory");
     let sealed = builder.seal(9, 17, 16, Vec::new());
     assert!(sealed.needs_flush);
-    assert_eq!(sealed.entries[0].stored, Stored::Extent(0));
+    assert_eq!(sealed.entries[0].stored, BatchStorage::Extent(0));
     let [extent] = &sealed.extents[..] else { panic!("one extent") };
     assert_eq!(extent.at, position.next_multiple_of(BLOCK as u64));
     let middle = extent.buffers.iter().flat_map(|(b, n)| b[..*n].to_vec()).collect();
@@ -242,11 +242,11 @@ fn extent_frame(position: u64, value_bytes: usize) -> (Vec<u8>, Vec<u8>, Vec<u8>
 
 #[test]
 fn the_shape_of_the_worked_example() {
-    let shape = Shape::of(10_000, 300_000);
+    let shape = BlockSplit::of(10_000, 300_000);
     assert_eq!((shape.head, shape.middle, shape.tail), (2_288, 294_912, 2_800));
     assert_eq!(shape.payload_bytes(), 5_149);
-    assert_eq!(Shape::of(1, 8_190), Shape { head: 8_190, middle: 0, tail: 0 }, "no whole block");
-    assert_eq!(Shape::of(8_192, 4_096), Shape { head: 0, middle: 4_096, tail: 0 });
+    assert_eq!(BlockSplit::of(1, 8_190), BlockSplit { head: 8_190, middle: 0, tail: 0 }, "no whole block");
+    assert_eq!(BlockSplit::of(8_192, 4_096), BlockSplit { head: 0, middle: 4_096, tail: 0 });
 }
 
 proptest! {
@@ -261,7 +261,7 @@ proptest! {
         let extent = entry.extent().expect("an extent");
         prop_assert_eq!(extent.middle, middle.len());
         prop_assert_eq!([extent.head, &middle[..], extent.tail].concat(), whole);
-        prop_assert!(extent.holds(&middle));
+        prop_assert!(extent.matches_middle(&middle));
         prop_assert!(frame.len() <= 4 * BLOCK, "the middle is not in the frame");
     }
 
@@ -273,7 +273,7 @@ proptest! {
     ) {
         let (mut builder, mut segment) = (FrameBuilder::new(), vec![0; start]);
         for (offset, value) in (0..).zip(values) {
-            let place = BatchPlace { position: segment.len() as u64, ..place(offset) };
+            let place = BatchPlacement { position: segment.len() as u64, ..place(offset) };
             let mut bytes = batch(value);
             for slot in 0..2 {
                 builder.push_extent(slot, &place, &bytes, share, memory).expect("memory");
@@ -301,7 +301,7 @@ proptest! {
         let entry = view.entries().next().expect("an entry");
         let mut torn = middle.clone();
         torn[at % middle.len()] ^= 1 << bit;
-        prop_assert!(!entry.extent().expect("an extent").holds(&torn));
+        prop_assert!(!entry.extent().expect("an extent").matches_middle(&torn));
     }
 
     #[test]
@@ -309,7 +309,7 @@ proptest! {
         payload in prop::collection::vec(any::<u8>(), 0..9_000),
         position in any::<u64>(),
     ) {
-        let place = BatchPlace { position, ..place(0) };
+        let place = BatchPlacement { position, ..place(0) };
         prop_assert!(ExtentView::read(&place, &payload).is_none());
     }
 }
@@ -332,12 +332,15 @@ fn an_extent_without_memory_changes_nothing() {
 #[test]
 fn an_incarnation_names_its_core_and_rises() {
     let before_cores_were_named = 12;
-    assert!((0..3).all(|core| may_be_of(before_cores_were_named, core)));
+    assert!((0..3).all(|core| may_belong_to_core(before_cores_were_named, core)));
     let mut highest = before_cores_were_named;
     for core in [0, 3, u16::MAX, 0, 1] {
         let next = next_incarnation(highest, core);
         assert!(next > highest, "{next} behind {highest}");
-        assert!(may_be_of(next, core) && !may_be_of(next, core ^ 1), "{next} of core {core}");
+        assert!(
+            may_belong_to_core(next, core) && !may_belong_to_core(next, core ^ 1),
+            "{next} of core {core}"
+        );
         highest = next;
     }
 }

@@ -11,7 +11,7 @@ use super::clock::ClockDesk;
 use super::damage;
 use super::lag::{Answer, LagDesk};
 use crate::runtime::Core;
-use crate::runtime::{Histograms, Reason, Standing, clock};
+use crate::runtime::{CloseReason, DirectoryStatus, Histograms, clock};
 
 /// Relaxed topics that are named on the page; further ones are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
@@ -26,7 +26,7 @@ pub struct CoreReport {
     /// Name, meaning, value.
     pub counters: Vec<(&'static str, &'static str, u64)>,
     /// Connections closed, by reason.
-    pub closed: [u64; Reason::COUNT],
+    pub closed: [u64; CloseReason::COUNT],
     /// Connections open.
     pub connections: usize,
     /// Receive memory held, bytes.
@@ -71,13 +71,13 @@ pub struct Board {
     cores: Vec<Mutex<CoreReport>>,
     lag: LagDesk,
     clock: ClockDesk,
-    standing: Arc<Standing>,
+    standing: Arc<DirectoryStatus>,
 }
 
 impl Board {
     /// A board for that many cores.
     #[must_use]
-    pub fn new(cores: usize, standing: Arc<Standing>) -> Board {
+    pub fn new(cores: usize, standing: Arc<DirectoryStatus>) -> Board {
         Board {
             cores: (0..cores).map(|_| Mutex::default()).collect(),
             lag: LagDesk::new(cores),
@@ -88,7 +88,7 @@ impl Board {
 
     /// What is known of the data directory.
     #[must_use]
-    pub fn standing(&self) -> &Standing {
+    pub fn standing(&self) -> &DirectoryStatus {
         &self.standing
     }
 
@@ -105,10 +105,10 @@ impl Board {
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();
-        report.lease_bytes = core.leases.held() + core.copies.held();
+        report.lease_bytes = core.leases.held() + core.copy_budget.held();
         report.disk_ops = store::ops_in_flight();
         report.commit_waiters = core.waiting_for_commit();
-        report.mails_waiting = core.mailbox.waiting();
+        report.mails_waiting = core.mailbox.queued();
         report.shard = core.shard.stats();
         let known = core.catalog().image().position();
         if report.metadata != known {
@@ -120,7 +120,7 @@ impl Board {
         report.leads_quorum = core.leads_quorum();
         report.clock = core.shard.clock_report(clock::now());
         report.scrub = core.shard.scrub_report();
-        let damaged = report.shard.damaged_ranges + report.shard.partitions_fenced > 0;
+        let damaged = report.shard.corrupt_ranges + report.shard.partitions_quarantined > 0;
         if damaged || !report.damage.is_empty() {
             report.damage = damage::lines(core).into();
         }
@@ -172,7 +172,7 @@ impl CoreReport {
     fn name_topics(&mut self, core: &Core) {
         (self.topics_durable, self.topics_relaxed) = (0, 0);
         self.relaxed.clear();
-        self.settings_ignored = core.catalog().ignored();
+        self.settings_ignored = core.catalog().ignored_setting_count();
         for entry in core.catalog().topics() {
             if entry.settings.is_relaxed() {
                 self.topics_relaxed += 1;

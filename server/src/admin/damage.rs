@@ -1,6 +1,6 @@
 //! What is damaged and how far the scrub has come, as JSON: one object a line.
 
-use engine::shard::DamagedPart;
+use engine::shard::KnownCorruption;
 use serde_json::{Value, json};
 
 use super::board::CoreReport;
@@ -9,9 +9,9 @@ use crate::runtime::Core;
 /// What is damaged on a core.
 pub(super) fn lines(core: &Core) -> String {
     let catalog = core.catalog();
-    let line = |part: DamagedPart| {
+    let line = |part: KnownCorruption| {
         let (key, fields) = match part {
-            DamagedPart::Range(key, range) => (
+            KnownCorruption::Range(key, range) => (
                 key,
                 json!({
                     "cause": range.cause.name(),
@@ -23,7 +23,9 @@ pub(super) fn lines(core: &Core) -> String {
                     "foundMs": range.found_at.0,
                 }),
             ),
-            DamagedPart::Journal(key, from) => (key, json!({ "cause": "journal", "firstOffset": from.0 })),
+            KnownCorruption::Journal(key, from) => {
+                (key, json!({ "cause": "journal", "firstOffset": from.0 }))
+            }
         };
         let topic = catalog.topic_by_id(key.topic).map(|entry| entry.topic.name.clone());
         let mut object = json!({ "kind": "damage", "topic": topic, "topicId": key.topic.to_string(), "partition": key.index });
@@ -32,7 +34,7 @@ pub(super) fn lines(core: &Core) -> String {
         }
         object.to_string() + "\n"
     };
-    core.shard.damages().into_iter().map(line).collect()
+    core.shard.known_corruptions().into_iter().map(line).collect()
 }
 
 /// How far each core's scrub has come.
@@ -43,10 +45,10 @@ pub(super) fn scrub_lines(cores: &[CoreReport]) -> String {
             "kind": "scrub",
             "core": core,
             "pass": scrub.pass,
-            "underWay": scrub.under_way,
+            "underWay": scrub.in_progress,
             "checkedBytes": scrub.checked,
             "totalBytes": scrub.total,
-            "damaged": scrub.damaged,
+            "damaged": scrub.corrupt_ranges,
             "beganMs": scrub.began.0,
             "endedMs": scrub.ended.0,
         });

@@ -6,7 +6,7 @@
 use std::fmt::Write;
 
 use super::board::CoreReport;
-use crate::runtime::Standing;
+use crate::runtime::DirectoryStatus;
 
 /// What a look at the cores finds.
 pub(super) struct Health {
@@ -25,7 +25,7 @@ impl Health {
 }
 
 /// Looks at everything that the broker knows of itself.
-pub(super) fn of(standing: &Standing, cores: &[CoreReport]) -> Health {
+pub(super) fn of(standing: &DirectoryStatus, cores: &[CoreReport]) -> Health {
     Health { faults: faults(standing, cores), warnings: warnings(cores) }
 }
 
@@ -43,16 +43,16 @@ fn warnings(cores: &[CoreReport]) -> String {
         "partitions have no leader until a replica with all committed records returns: see `ringlog cluster status`",
     );
     warn(
-        sum(|core| core.partitions.below_min_in_sync),
+        sum(|core| core.partitions.under_min_isr),
         "partitions have fewer in-sync replicas than min.insync.replicas and reject acks=all: see `ringlog cluster status`",
     );
-    warn(sum(|core| core.shard.damaged_ranges), "corrupt segment ranges are quarantined: see /damage");
+    warn(sum(|core| core.shard.corrupt_ranges), "corrupt segment ranges are quarantined: see /damage");
     warn(
-        sum(|core| core.shard.partitions_fenced),
+        sum(|core| core.shard.partitions_quarantined),
         "partitions are read-only because of journal corruption: see /damage",
     );
     warn(
-        sum(|core| core.shard.load_offsets_passed_over),
+        sum(|core| core.shard.load_offsets_skipped),
         "records of __consumer_offsets could not be read: the affected groups use their earlier committed offsets",
     );
     warn(
@@ -65,9 +65,9 @@ fn warnings(cores: &[CoreReport]) -> String {
     out
 }
 
-fn faults(standing: &Standing, cores: &[CoreReport]) -> String {
+fn faults(standing: &DirectoryStatus, cores: &[CoreReport]) -> String {
     let mut out = String::new();
-    if let Some(lost) = standing.lost() {
+    if let Some(lost) = standing.lost_reason() {
         // Whatever else fails fails because of this.
         let _ = writeln!(out, "{lost}");
         return out;
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn each_fault_is_a_line_and_none_is_no_text() {
-        let standing = Standing::default();
+        let standing = DirectoryStatus::default();
         let mut cores = vec![CoreReport::default(); 2];
         assert_eq!(faults(&standing, &cores), "");
         cores[1].shard.offline = 1;
@@ -116,16 +116,16 @@ mod tests {
     #[test]
     fn what_clients_do_not_feel_is_told_below_an_ok() {
         let mut cores = vec![CoreReport::default(); 2];
-        assert_eq!(of(&Standing::default(), &cores).text(), "ok\n");
-        cores[1].shard.damaged_ranges = 2;
+        assert_eq!(of(&DirectoryStatus::default(), &cores).text(), "ok\n");
+        cores[1].shard.corrupt_ranges = 2;
         cores[0].clock.held = true;
-        let said = of(&Standing::default(), &cores).text();
+        let said = of(&DirectoryStatus::default(), &cores).text();
         assert!(
             said.starts_with("ok\nwarning: 2 corrupt segment ranges") && said.contains("clock jumped"),
             "{said}"
         );
         cores[0].shard.offline = 1;
-        let said = of(&Standing::default(), &cores).text();
+        let said = of(&DirectoryStatus::default(), &cores).text();
         assert!(!said.contains("ok\n") && said.lines().count() == 3, "{said}");
     }
 
@@ -133,8 +133,8 @@ mod tests {
     fn a_broker_that_misses_others_says_so_and_stays_up() {
         let mut cores = vec![CoreReport::default(); 2];
         cores[0].partitions.leaderless = 1;
-        cores[1].partitions.below_min_in_sync = 4;
-        let said = of(&Standing::default(), &cores).text();
+        cores[1].partitions.under_min_isr = 4;
+        let said = of(&DirectoryStatus::default(), &cores).text();
         let lines: Vec<&str> = said.lines().collect();
         assert!(lines[0] == "ok" && lines[1].starts_with("warning: 1 partitions have no leader"), "{said}");
         assert!(

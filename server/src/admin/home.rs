@@ -141,7 +141,7 @@ fn groups(out: &mut String, home: &Home<'_>) {
         let (partitions, lag, since) = groups.entry(&commit.group).or_default();
         *partitions += 1;
         *lag += commit.lag.unwrap_or(0);
-        *since = [*since, commit.since].into_iter().flatten().min();
+        *since = [*since, commit.first_unread_ms].into_iter().flatten().min();
     }
     out.push_str("<h2>Consumer groups</h2>\n");
     if groups.is_empty() {
@@ -226,7 +226,7 @@ mod tests {
             partition: 0,
             committed: 1,
             lag: Some(4),
-            since: Some(2_000),
+            first_unread_ms: Some(2_000),
         };
         let page = page("the disk of \"x\" is gone\n", &[commit]);
         assert!(page.contains("<td>a&lt;b&gt;") && !page.contains("<script>"), "{page}");

@@ -19,7 +19,7 @@ pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a Group
         bytes <= GROUP_SERIES_BYTES_MAX
     };
     commits = commits.into_iter().take(GROUP_SERIES_MAX).take_while(fits).collect();
-    let left_out = cores.map(|lag| lag.left_out).sum::<u64>() + (all - commits.len()) as u64;
+    let left_out = cores.map(|lag| lag.omitted).sum::<u64>() + (all - commits.len()) as u64;
     let labels: Vec<String> = commits.iter().map(|c| labels(c)).collect();
     family(out, "group_committed_offset", "gauge", "Committed offset of the consumer group.");
     for (commit, labels) in commits.iter().zip(&labels) {
@@ -43,7 +43,7 @@ pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a Group
 }
 
 fn seconds(commit: &CommitLag, now_ms: i64) -> Option<f64> {
-    match (commit.lag?, commit.since) {
+    match (commit.lag?, commit.first_unread_ms) {
         (0, _) => Some(0.0),
         (_, since) => Some(now_ms.saturating_sub(since?).max(0) as f64 / 1000.0),
     }
@@ -59,12 +59,19 @@ mod tests {
     use super::*;
 
     fn commit(group: &str, lag: Option<i64>, since: Option<i64>) -> CommitLag {
-        CommitLag { group: group.to_owned(), topic: "t".to_owned(), partition: 0, committed: 7, lag, since }
+        CommitLag {
+            group: group.to_owned(),
+            topic: "t".to_owned(),
+            partition: 0,
+            committed: 7,
+            lag,
+            first_unread_ms: since,
+        }
     }
 
     fn page(commits: Vec<CommitLag>, left_out: u64) -> String {
         let mut out = String::new();
-        render(&mut out, [&GroupLag { commits, left_out }].into_iter(), 10_000);
+        render(&mut out, [&GroupLag { commits, omitted: left_out }].into_iter(), 10_000);
         out
     }
 

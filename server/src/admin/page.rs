@@ -5,7 +5,7 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 
 use super::board::CoreReport;
-use crate::runtime::{Reason, Stage};
+use crate::runtime::{CloseReason, Stage};
 
 /// A shard's number and how to get it.
 type ShardMetric = (&'static str, &'static str, &'static str, fn(&CoreReport) -> u64);
@@ -16,7 +16,7 @@ const SHARD: &[ShardMetric] = &[
         "partition_count",
         "gauge",
         "Partition replicas that the cluster metadata assigns to this broker.",
-        |r| r.partitions.held,
+        |r| r.partitions.hosted,
     ),
     ("leader_count", "gauge", "Partitions that this broker leads.", |r| r.partitions.led),
     (
@@ -120,12 +120,12 @@ const SHARD: &[ShardMetric] = &[
         "partitions_fenced",
         "gauge",
         "Partitions that are quarantined (read-only) because of journal corruption.",
-        |r| r.shard.partitions_fenced,
+        |r| r.shard.partitions_quarantined,
     ),
     ("damaged_ranges", "gauge", "Corrupt segment ranges in quarantine; see /damage.", |r| {
-        r.shard.damaged_ranges
+        r.shard.corrupt_ranges
     }),
-    ("damaged_bytes", "gauge", "Total size of the corrupt segment ranges.", |r| r.shard.damaged_bytes),
+    ("damaged_bytes", "gauge", "Total size of the corrupt segment ranges.", |r| r.shard.corrupt_bytes),
     ("read_errors", "counter", "Failed reads of segment files.", |r| r.shard.read_errors),
     (
         "read_probes",
@@ -134,19 +134,19 @@ const SHARD: &[ShardMetric] = &[
         |r| r.shard.read_probes,
     ),
     ("damages_found", "counter", "Corrupt segment ranges detected by reads or by the scrubber.", |r| {
-        r.shard.damages_found
+        r.shard.corruptions_found
     }),
     (
         "group_load_ranges_passed_over",
         "counter",
         "Unreadable ranges of __consumer_offsets skipped while loading groups.",
-        |r| r.shard.load_ranges_passed_over,
+        |r| r.shard.load_ranges_skipped,
     ),
     (
         "group_load_offsets_passed_over",
         "counter",
         "Unreadable records of __consumer_offsets skipped while loading groups. Earlier commits apply instead.",
-        |r| r.shard.load_offsets_passed_over,
+        |r| r.shard.load_offsets_skipped,
     ),
     ("repaired_bytes", "counter", "Corrupt bytes repaired from an intact copy.", |r| r.shard.repaired_bytes),
     (
@@ -275,7 +275,7 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
     }
     family(&mut out, "connections_closed_total", "counter", "Connections closed, by reason.");
     for (id, report) in cores.iter().enumerate() {
-        for (reason, value) in Reason::NAMES.iter().zip(report.closed) {
+        for (reason, value) in CloseReason::NAMES.iter().zip(report.closed) {
             line(&mut out, "connections_closed_total", &format!("core=\"{id}\",reason=\"{reason}\""), value);
         }
     }

@@ -13,13 +13,13 @@ use store::runtime::spawn;
 
 use super::Net;
 use super::socket::{AnySocket, Socket};
-use crate::runtime::{Client, Link, Outbox, Reason, begin_work, clock, fair, is_writing};
+use crate::runtime::{Client, CloseReason, Outbox, OutboxSocket, begin_work, clock, fair, is_writing};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     Open,
     /// Nothing more is read; it closes when its last reply has left.
-    Ending(Reason),
+    Ending(CloseReason),
     Closed,
 }
 
@@ -122,7 +122,7 @@ impl Conn {
     }
 
     /// Closes once every reserved slot has been answered and sent.
-    pub(super) fn end(&self, reason: Reason) {
+    pub(super) fn end(&self, reason: CloseReason) {
         if self.phase.get() != Phase::Open {
             return;
         }
@@ -133,7 +133,7 @@ impl Conn {
         }
     }
 
-    pub(super) fn close_now(&self, reason: Reason) {
+    pub(super) fn close_now(&self, reason: CloseReason) {
         if self.is_closed() {
             return;
         }
@@ -163,7 +163,7 @@ impl Conn {
     }
 
     /// Sends until others on the core must have a turn, behind `at_once` bytes that have just left.
-    fn send_ready(&self, mut at_once: usize) -> Result<Sent, Reason> {
+    fn send_ready(&self, mut at_once: usize) -> Result<Sent, CloseReason> {
         let most = sent_at_once_max();
         loop {
             if at_once >= most && !self.out.is_empty() {
@@ -182,7 +182,7 @@ impl Conn {
                     return Ok(Sent::Blocked);
                 }
                 Some(Err(e)) if e.kind() == ErrorKind::Interrupted => {}
-                Some(Err(_)) => return Err(Reason::Socket),
+                Some(Err(_)) => return Err(CloseReason::Socket),
             }
         }
         if let Phase::Ending(reason) = self.phase.get()
@@ -196,7 +196,7 @@ impl Conn {
     fn note_sent(&self, n: usize) {
         self.net.counters.bytes_out.add(n as u64);
         let now = clock::monotonic();
-        self.out.advance(n, |timed| self.net.clocks.sent(timed, now));
+        self.out.advance(n, |timed| self.net.clocks.record_sent(timed, now));
     }
 
     /// The task of a blocked connection.
@@ -216,7 +216,7 @@ impl Conn {
                     n
                 }
                 Err(e) if e.kind() == ErrorKind::Interrupted => continue,
-                Err(_) => return self.close_now(Reason::Socket),
+                Err(_) => return self.close_now(CloseReason::Socket),
             };
             match self.send_ready(sent) {
                 Ok(Sent::All) => return,
@@ -234,7 +234,7 @@ impl Conn {
     }
 }
 
-impl Link for Conn {
+impl OutboxSocket for Conn {
     fn flush(self: Rc<Self>) {
         if self.is_closed() || self.blocked.get() {
             return;
@@ -249,7 +249,7 @@ impl Link for Conn {
         }
     }
 
-    fn close(&self, reason: Reason) {
+    fn close(&self, reason: CloseReason) {
         self.close_now(reason);
     }
 }

@@ -11,7 +11,7 @@ use std::task::Poll;
 use super::Net;
 use super::conn::Conn;
 use super::socket::Socket;
-use crate::runtime::{RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, Reason, ReceivePlace, clock};
+use crate::runtime::{CloseReason, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceiveWaiter, clock};
 
 /// What an unknown client may make us allocate by announcing it, in bytes.
 const UNPROVEN_BYTES_MAX: usize = RECEIVE_BYTES_SMALL;
@@ -39,7 +39,7 @@ pub(super) struct Inbox {
     /// Room set aside for a request above [`RECEIVE_BYTES_SMALL`].
     aside: usize,
     /// Its place among those who wait for such room.
-    place: Option<ReceivePlace>,
+    place: Option<ReceiveWaiter>,
     /// The size of buffer to take next.
     wish: usize,
     /// The largest frame that came whole.
@@ -88,7 +88,7 @@ impl Inbox {
             self.start = 0;
             self.end = 0;
             // A connection that is never idle would keep what others wait for.
-            if self.aside > 0 && self.net.buffers.is_awaited(self.aside) {
+            if self.aside > 0 && self.net.buffers.has_waiters(self.aside) {
                 self.give_back();
             }
         }
@@ -105,7 +105,7 @@ impl Inbox {
     async fn until_room(&self, conn: &Conn) {
         self.net.counters.receive_waits.add(1);
         conn.marks.starved.set(true);
-        self.net.buffers.room().await;
+        self.net.buffers.until_released().await;
         conn.marks.starved.set(false);
     }
 
@@ -132,13 +132,13 @@ impl Inbox {
             self.buf.copy_within(self.start..self.end, 0);
         } else {
             if target > RECEIVE_BYTES_SMALL && self.aside < need {
-                let aside = self.net.buffers.set_aside(&mut self.place, self.aside, need);
+                let aside = self.net.buffers.reserve(&mut self.place, self.aside, need);
                 let Some(aside) = aside else { return false };
                 self.aside = aside;
             }
             let Some(mut larger) = self.net.buffers.take(target) else { return false };
             larger[..have].copy_from_slice(&self.buf[self.start..self.end]);
-            self.net.buffers.give(std::mem::replace(&mut self.buf, larger));
+            self.net.buffers.recycle(std::mem::replace(&mut self.buf, larger));
         }
         self.start = 0;
         self.end = have;
@@ -149,7 +149,7 @@ impl Inbox {
     /// Gives the buffer back before a request is worked on, if others may need it: a fetch waits for records as long as
     /// it likes, and a thousand of them would leave nobody anything to receive with.
     pub(super) fn pack_if_tight(&mut self) {
-        if self.net.buffers.is_tight() {
+        if self.net.buffers.is_under_pressure() {
             self.park(PACKED_BYTES_MAX);
         }
     }
@@ -166,8 +166,8 @@ impl Inbox {
     }
 
     fn give_back(&mut self) {
-        self.net.buffers.give(std::mem::take(&mut self.buf));
-        self.net.buffers.free(std::mem::take(&mut self.aside));
+        self.net.buffers.recycle(std::mem::take(&mut self.buf));
+        self.net.buffers.release(std::mem::take(&mut self.aside));
     }
 
     fn note_received(&mut self, n: usize) {
@@ -181,7 +181,7 @@ impl Inbox {
     }
 
     /// Receives at least a byte towards a frame of `need` bytes. `Ok(0)` is the end of input.
-    pub(super) async fn fill(&mut self, conn: &Conn, need: usize) -> Result<usize, Reason> {
+    pub(super) async fn fill(&mut self, conn: &Conn, need: usize) -> Result<usize, CloseReason> {
         // A socket that had more than its buffer could take has its next bytes already: no round through
         // the ring. One that was emptied is asked when the ring says so: glommio has begun to wait then.
         if !self.drained && self.make_room(need) {
@@ -191,7 +191,7 @@ impl Inbox {
                     return Ok(n);
                 }
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-                Err(_) => return Err(Reason::Socket),
+                Err(_) => return Err(CloseReason::Socket),
             }
         }
         let mut waited = false;
@@ -227,7 +227,7 @@ impl Inbox {
                     }
                 }
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Err(Reason::Socket),
+                Err(_) => return Err(CloseReason::Socket),
             }
         }
     }
@@ -235,7 +235,7 @@ impl Inbox {
 
 impl Drop for Inbox {
     fn drop(&mut self) {
-        self.net.buffers.leave(&mut self.place);
+        self.net.buffers.leave_queue(&mut self.place);
         if !self.buf.is_empty() {
             self.give_back();
         }

@@ -16,7 +16,9 @@ use super::Net;
 use super::conn::Conn;
 use super::reader::{End, serve};
 use super::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket};
-use crate::runtime::{Client, CoreRuntime, Known, Moving, Reason, Service, Who, begin_work, fair, hint};
+use crate::runtime::{
+    Client, ClientIdentity, CloseReason, CoreRuntime, Moving, Service, Who, begin_work, fair, hint,
+};
 use crate::tls::Live;
 
 /// Connections that the kernel holds for us until we accept them.
@@ -63,9 +65,9 @@ pub struct Encryption {
 
 impl Encryption {
     /// Who showed this certificate; `None` if no rule knows its name.
-    pub(super) fn who(&self, certificate: &CertificateDer<'_>, address: IpAddr) -> Option<Known> {
+    pub(super) fn who(&self, certificate: &CertificateDer<'_>, address: IpAddr) -> Option<ClientIdentity> {
         let name = self.names.apply(&distinguished_name(certificate).ok()?)?;
-        Some(Known { who: Who::user(&name, address), mechanism: None })
+        Some(ClientIdentity { caller: Who::user(&name, address), mechanism: None })
     }
 }
 
@@ -223,7 +225,7 @@ impl Net {
             return self.admission.leave(peer.ip(), listener);
         };
         self.counters.accepts.add(1);
-        let client = Client { peer, listener, moved: None, known: None };
+        let client = Client { peer, listener, migrated_at: None, identity: None };
         self.begin(socket, client, encryption.cloned(), Vec::new(), service);
     }
 
@@ -231,7 +233,7 @@ impl Net {
     pub fn adopt<S: Service<CoreRuntime>>(self: &Rc<Self>, moving: Moving, service: &S) {
         let Moving { socket, client, received } = moving;
         if self.is_draining() {
-            self.counters.closed[Reason::Stopping as usize].add(1);
+            self.counters.closed[CloseReason::Stopping as usize].add(1);
             return self.admission.leave(client.peer.ip(), client.listener);
         }
         self.begin(AnySocket::adopt(socket), client, None, received, service);

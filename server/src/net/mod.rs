@@ -30,7 +30,7 @@ use slab::Slab;
 
 pub use listener::{Admission, Encryption, Limits};
 
-use crate::runtime::{Buffers, Counters, LeaseBudget, Reason, StageClocks, clock};
+use crate::runtime::{Buffers, CloseReason, Counters, LeaseBudget, StageClocks, clock};
 use conn::Conn;
 use store::runtime::sleep;
 
@@ -104,7 +104,7 @@ impl Net {
         while self.connections() > 0 && clock::now().mono < deadline {
             sleep(LOOK_EVERY).await;
         }
-        self.each(|conn| conn.close_now(Reason::Stopping));
+        self.each(|conn| conn.close_now(CloseReason::Stopping));
         while self.connections() > 0 {
             self.gone.wait().await;
         }

@@ -10,8 +10,8 @@ use super::inbox::Inbox;
 use super::listener::Encryption;
 use super::socket::Socket;
 use crate::runtime::{
-    Client, CoreRuntime, Handled, Link, Moving, RECEIVE_BYTES_MIN, Reason, Service, begin_work, clock, fair,
-    hint,
+    Client, CloseReason, CoreRuntime, FrameOutcome, Moving, OutboxSocket, RECEIVE_BYTES_MIN, Service,
+    begin_work, clock, fair, hint,
 };
 
 /// The length in front of a frame.
@@ -50,7 +50,7 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
         Err(reason) => Err(reason),
     };
     let reason = match read {
-        Ok(None) => Reason::Client,
+        Ok(None) => CloseReason::Client,
         Ok(Some((home, moving))) => {
             conn.leave();
             service.send(home, moving);
@@ -60,7 +60,7 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     };
     conn.marks.busy.set(false);
     conn.marks.frame_since.set(None);
-    conn.end(if conn.net.is_draining() { Reason::Stopping } else { reason });
+    conn.end(if conn.net.is_draining() { CloseReason::Stopping } else { reason });
     conn.clone().flush();
     conn.until_closed().await;
     End::Closed
@@ -71,15 +71,15 @@ async fn greet(
     conn: &Conn,
     encryption: Option<&Encryption>,
     service: &impl Service<CoreRuntime>,
-) -> Result<Client, Reason> {
+) -> Result<Client, CloseReason> {
     let client = conn.client.clone();
-    if client.moved.is_none() {
+    if client.migrated_at.is_none() {
         let Some(wait) = service.admit(client.peer) else {
             hint::refused(
                 client.peer,
                 &"the connection rate exceeds connection_creation_rate or max.connection.creation.rate",
             );
-            return Err(Reason::Login);
+            return Err(CloseReason::Login);
         };
         if !wait.is_zero() {
             store::runtime::sleep(wait).await;
@@ -91,14 +91,14 @@ async fn greet(
             conn.net.counters.tls_handshakes_failed.add(1);
             hint::no_agreement(client.peer, &error);
         }
-        Reason::Login
+        CloseReason::Login
     })?;
     let known = match certificate {
         None => None,
-        Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(Reason::Login)?),
+        Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(CloseReason::Login)?),
     };
     conn.marks.frame_since.set(Some(clock::now().mono));
-    Ok(Client { known, ..client })
+    Ok(Client { identity: known, ..client })
 }
 
 /// Ends with the input, or where the connection belongs to another core.
@@ -107,11 +107,11 @@ async fn read_frames<S: Service<CoreRuntime>>(
     client: Client,
     received: Vec<u8>,
     service: &S,
-) -> Result<Option<(CoreId, Moving)>, Reason> {
+) -> Result<Option<(CoreId, Moving)>, CloseReason> {
     let mut session = service.open(client);
     let mut inbox = Inbox::new(&conn.net, received);
     inbox.unpack(conn).await;
-    conn.out.received(clock::monotonic());
+    conn.out.set_arrived(clock::monotonic());
     let marks = &conn.marks;
     loop {
         let is_stranger = service.is_stranger(&session);
@@ -135,14 +135,14 @@ async fn read_frames<S: Service<CoreRuntime>>(
                     // Pinned where it is made: each move of it would copy 2 KiB a request.
                     let handled =
                         flush_if_it_waits(conn, pin!(service.handle(&mut session, frame, &conn.out))).await?;
-                    if let Handled::BelongsTo(home) = handled {
+                    if let FrameOutcome::MigrateTo(home) = handled {
                         conn.clone().flush();
                         conn.out.until_empty().await;
                         if conn.is_closed() || conn.net.is_draining() {
                             return Ok(None);
                         }
                         let (moved, known) = (Some(clock::monotonic()), service.known(&session));
-                        let client = Client { moved, known, ..conn.client.clone() };
+                        let client = Client { migrated_at: moved, identity: known, ..conn.client.clone() };
                         let received = inbox.bytes();
                         if received.len() <= CARRIED_BYTES_MAX
                             && let Ok(socket) = conn.socket.hand_over()
@@ -160,7 +160,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
                 }
                 Frame::TooLarge(len) => {
                     let start = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + START_BYTES.min(len)];
-                    let refusal = service.refusal(start, len, &conn.out).ok_or(Reason::BadFrame)?;
+                    let refusal = service.refusal(start, len, &conn.out).ok_or(CloseReason::BadFrame)?;
                     conn.net.counters.frames_bad.add(1);
                     if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
                         return Ok(None);
@@ -186,7 +186,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
         }
         conn.net.counters.bytes_in.add(n as u64);
         let now = clock::monotonic();
-        conn.out.received(now);
+        conn.out.set_arrived(now);
         if marks.frame_since.get().is_none() {
             marks.frame_since.set(Some(now));
         }
@@ -195,7 +195,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
 
 /// Throws away the next `left` bytes. Some clients cannot take an answer to what they still send. False where the
 /// input ends before.
-async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<bool, Reason> {
+async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<bool, CloseReason> {
     loop {
         let here = inbox.bytes().len().min(left);
         inbox.consume(here);
@@ -237,7 +237,11 @@ enum Frame {
     Needs(usize),
 }
 
-fn next_frame(bytes: &[u8], conn: &Conn, (bytes_min, bytes_max): (usize, usize)) -> Result<Frame, Reason> {
+fn next_frame(
+    bytes: &[u8],
+    conn: &Conn,
+    (bytes_min, bytes_max): (usize, usize),
+) -> Result<Frame, CloseReason> {
     let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else {
         return Ok(Frame::Needs(LENGTH_BYTES + bytes_min));
     };
@@ -257,7 +261,7 @@ fn next_frame(bytes: &[u8], conn: &Conn, (bytes_min, bytes_max): (usize, usize))
     if len < bytes_min || len > conn.net.settings.request_bytes_max.min(bytes_max) {
         hint::foreign_protocol(*length, conn.client.peer);
         conn.net.counters.frames_bad.add(1);
-        return Err(Reason::BadFrame);
+        return Err(CloseReason::BadFrame);
     }
     if rest.len() >= len { Ok(Frame::Whole(len)) } else { Ok(Frame::Needs(LENGTH_BYTES + len)) }
 }

@@ -19,7 +19,7 @@ use store::runtime::sleep;
 
 use super::Net;
 use super::conn::Conn;
-use crate::runtime::{RECEIVE_BYTES_SMALL, Reason, clock, hint};
+use crate::runtime::{CloseReason, RECEIVE_BYTES_SMALL, clock, hint};
 
 /// How often the connections are looked at.
 const SWEEP_EVERY: Duration = Duration::from_millis(500);
@@ -51,11 +51,11 @@ enum Late {
 }
 
 impl Late {
-    fn reason(self) -> Reason {
+    fn reason(self) -> CloseReason {
         match self {
-            Late::Silent | Late::Slow | Late::InTheWay => Reason::SlowFrame,
-            Late::Deaf => Reason::SlowReader,
-            Late::Idle => Reason::Idle,
+            Late::Silent | Late::Slow | Late::InTheWay => CloseReason::SlowFrame,
+            Late::Deaf => CloseReason::SlowReader,
+            Late::Idle => CloseReason::Idle,
         }
     }
 
@@ -107,7 +107,7 @@ impl Net {
             return Some(Late::Silent);
         }
         if let Some(since) = marks.blocked_since.get() {
-            let tight = self.leases.is_tight() || self.buffers.is_full_of_answers();
+            let tight = self.leases.is_under_pressure() || self.buffers.has_response_backlog();
             let limit =
                 if tight { settings.send_stall.min(PATIENCE_WHEN_TIGHT) } else { settings.send_stall };
             return (now.since(since) > limit).then_some(Late::Deaf);
@@ -130,12 +130,12 @@ impl Net {
                 };
                 now.since(since) > settings.frame.min(PATIENCE_WHEN_TIGHT) + earned
             };
-            if self.buffers.is_tight() && (large || !starved) && is_slow(BYTES_PER_SECOND_MIN) {
+            if self.buffers.is_under_pressure() && (large || !starved) && is_slow(BYTES_PER_SECOND_MIN) {
                 return Some(Late::Slow);
             }
-            let alone = self.buffers.is_alone(bytes);
+            let alone = self.buffers.is_only_reservation(bytes);
             let least = if alone { BYTES_PER_SECOND_ALONE } else { BYTES_PER_SECOND_MIN };
-            let in_the_way = large && !starved && self.buffers.is_awaited(bytes) && is_slow(least);
+            let in_the_way = large && !starved && self.buffers.has_waiters(bytes) && is_slow(least);
             return in_the_way.then_some(Late::InTheWay);
         }
         let idle = settings.idle.filter(|_| conn.is_quiet())?;

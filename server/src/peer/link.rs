@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::task::{Context, Poll, ready};
 
 use engine::io::{Link, LinkError};
-use engine::peer::{PART_BYTES_MAX, PART_HEAD_BYTES};
+use engine::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
 use smallvec::SmallVec;
 
 use crate::net::socket::{AnySocket, Socket};
@@ -21,7 +21,7 @@ const PARTS_MAX: usize = 1024;
 
 /// What a frame's length alone makes us allocate, in bytes: a whole part, so that records are not moved while they come. Who has not
 /// greeted yet may announce far less.
-const UNSEEN_BYTES_MAX: usize = PART_HEAD_BYTES + PART_BYTES_MAX;
+const UNSEEN_BYTES_MAX: usize = PART_HEADER_BYTES + PART_BYTES_MAX;
 
 /// Where less than this is lacking, so many bytes are asked for: a short frame comes with its length, and the same call says that
 /// nothing is behind it. Of a long one no more is copied.

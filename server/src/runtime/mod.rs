@@ -13,8 +13,9 @@ pub(crate) mod hint;
 mod moving;
 
 pub use engine::node::{
-    Client, Clients, Counters, Handled, Histograms, Known, LastWrite, LeaseBudget, Link, RECEIVE_BYTES_MIN,
-    RECEIVE_BYTES_SMALL, Reason, ReceivePlace, Service, Stage, StageClocks, Standing, TightCores,
+    Client, ClientIdentity, ClientSecurity, CloseReason, Counters, DirectoryStatus, FrameOutcome, Histograms,
+    LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReadMemoryPressure,
+    ReceiveWaiter, Service, Stage, StageClocks,
 };
 pub use engine::security::Who;
 pub use executor::CoreRuntime;
@@ -22,13 +23,13 @@ pub use moving::MovingSocket;
 pub use store::fairness::{Work, begin as begin_work, is_writing};
 
 /// Record bytes of an answer.
-pub type Piece = engine::node::Piece<CoreRuntime>;
+pub type Piece = engine::node::RecordBytes<CoreRuntime>;
 
 /// Memory of connections.
 pub type Buffers = engine::node::Buffers<Piece>;
 
 /// A connection on its way to another core.
-pub type Moving = engine::node::Moving<CoreRuntime>;
+pub type Moving = engine::node::MigratingConnection<CoreRuntime>;
 
 /// One connection's replies.
 pub type Outbox = engine::node::Outbox<Piece>;
@@ -37,7 +38,7 @@ pub type Outbox = engine::node::Outbox<Piece>;
 pub type Core = engine::node::Core<CoreRuntime>;
 
 /// Serves the connections of a core.
-pub type Handler = engine::node::Handler<CoreRuntime>;
+pub type Handler = engine::node::RequestHandler<CoreRuntime>;
 
 /// The work of one request ends: if the executor's budget is spent, everybody waits for its rings.
 pub async fn fair(work: Work) {

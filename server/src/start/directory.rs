@@ -10,7 +10,7 @@ use std::time::Duration;
 use store::{DirWatch, Look};
 
 use super::error::StartError;
-use crate::runtime::Standing;
+use crate::runtime::DirectoryStatus;
 
 /// The time between two looks.
 const EVERY: Duration = Duration::from_millis(250);
@@ -27,7 +27,7 @@ impl Watchman {
     pub(super) fn begin(
         data: PathBuf,
         cores: usize,
-        standing: Arc<Standing>,
+        standing: Arc<DirectoryStatus>,
     ) -> Result<Watchman, StartError> {
         let failed =
             |e| StartError::failed(format!("the data directory {} cannot be watched: {e}", data.display()));
@@ -43,7 +43,7 @@ impl Watchman {
         let watching = move || {
             while stopped.recv_timeout(EVERY) == Err(mpsc::RecvTimeoutError::Timeout) {
                 learn(&standing, &place, watch.look());
-                if standing.lost().is_some() {
+                if standing.lost_reason().is_some() {
                     return;
                 }
             }
@@ -64,7 +64,7 @@ impl Drop for Watchman {
 }
 
 /// Takes in what a look found, and says what is new.
-fn learn(standing: &Standing, data: &Path, look: Look) {
+fn learn(standing: &DirectoryStatus, data: &Path, look: Look) {
     if let Some((path, loss)) = look.lost {
         let what = format!(
             "{} {loss}. This broker is offline and rejects all writes: restore {} and restart the broker",
@@ -72,7 +72,7 @@ fn learn(standing: &Standing, data: &Path, look: Look) {
             data.display()
         );
         tracing::error!("{what}");
-        standing.lose(what);
+        standing.mark_lost(what);
         return;
     }
     if standing.set_read_only(look.read_only) {

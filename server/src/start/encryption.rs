@@ -10,7 +10,7 @@ use engine::config::{BrokerSettings, KeySource, TlsSettings};
 use super::error::StartError;
 use crate::config::Refused;
 use crate::net::Encryption;
-use crate::runtime::{Clients, clock};
+use crate::runtime::{ClientSecurity, clock};
 use crate::tls::{Live, Look, TlsPeers, Unusable, Watch, issuer_keys, on_change, watch};
 
 /// The least time between two questions to an issuer's server: strangers can bring tokens of unknown keys.
@@ -27,7 +27,7 @@ pub(super) struct Keys {
 /// Reads them. From then on new connections use what the files say.
 pub(super) fn load(
     settings: &BrokerSettings,
-    clients: &Arc<Clients>,
+    clients: &Arc<ClientSecurity>,
 ) -> Result<(Keys, Option<Watch>), StartError> {
     let (security, mut listeners, mut looks) = (&settings.security, Vec::new(), Vec::new());
     let refused = |port: &str, error: Unusable| Refused(format!("listener {port}: {error}"));
@@ -62,20 +62,24 @@ fn live(
 }
 
 /// Has a listener trust an issuer's keys, now and as they change.
-fn follow_issuer(source: &KeySource, listener: usize, clients: &Arc<Clients>) -> Result<Look, Unusable> {
+fn follow_issuer(
+    source: &KeySource,
+    listener: usize,
+    clients: &Arc<ClientSecurity>,
+) -> Result<Look, Unusable> {
     let (from, trusting, clients) = (source.clone(), clients.clone(), clients.clone());
     let (KeySource::File(name) | KeySource::Url { url: name, .. }) = source.clone();
     let keys = issuer_keys(source)?;
     if keys.is_empty() {
         return Err(Unusable::Text(name, "the JWKS has no usable signing key".to_owned()));
     }
-    clients.trust(listener, keys);
+    clients.set_token_keys(listener, keys);
     let renew = move || {
         let keys = issuer_keys(&from)?;
         if keys.is_empty() {
             tracing::warn!(source = name, "the JWKS has no usable signing key; all tokens are rejected");
         }
-        trusting.trust(listener, keys);
+        trusting.set_token_keys(listener, keys);
         Ok(())
     };
     let refresh = match source {
@@ -85,7 +89,7 @@ fn follow_issuer(source: &KeySource, listener: usize, clients: &Arc<Clients>) ->
     let (mut fetched, mut missed, mut has_failed) = (clock::monotonic(), 0, false);
     Ok(Box::new(move || {
         let (age, missed_now) =
-            (clock::monotonic().since(fetched), clients.keys_missed.load(Ordering::Relaxed));
+            (clock::monotonic().since(fetched), clients.unknown_key_count.load(Ordering::Relaxed));
         if age >= refresh || (age >= FETCH_PAUSE && (has_failed || missed_now != missed)) {
             let tell = |error: &Unusable| tracing::error!(%error, "JWKS refresh failed; the previous keys stay in use");
             has_failed = renew().inspect_err(tell).is_err();

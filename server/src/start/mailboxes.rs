@@ -13,7 +13,7 @@ use crate::runtime::Core;
 /// Lists of mail that lie between two cores at most.
 const LISTS_MAX: usize = 64;
 
-type Mail = Vec<engine::node::Mail<Core>>;
+type Mail = Vec<engine::node::CoreMessage<Core>>;
 
 /// One core's ends of the channels to and from every other.
 pub(super) struct Mailboxes {

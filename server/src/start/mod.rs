@@ -53,12 +53,12 @@ pub use recover::PendingRecovery;
 use crate::admin::{self, Board};
 use crate::config::Config;
 use crate::net::Admission;
-use crate::runtime::{Clients, LastWrite, Standing, TightCores, clock};
+use crate::runtime::{ClientSecurity, DirectoryStatus, LastWrite, ReadMemoryPressure, clock};
 use crate::tls::Watch;
 use descriptors::Descriptors;
 use directory::Watchman;
 use doors::{CoreDoors, Doors};
-use engine::node::{PeerSetup, Setup, Sizes};
+use engine::node::{CoreSizes, PeerSetup, Setup};
 use engine::peer::Secret;
 use mailboxes::Mailboxes;
 use serve::{CoreParts, ForOthers, Shared};
@@ -81,7 +81,7 @@ pub struct Running {
     stop: Duration,
     /// A read-only run does not report an earlier crash to the cluster, so the next start has to.
     stays_unclean: bool,
-    standing: Arc<Standing>,
+    standing: Arc<DirectoryStatus>,
     _watchman: Watchman,
     _watch: Option<Watch>,
     _lock: DataDir,
@@ -129,7 +129,7 @@ impl Running {
                 result = Err(StartError::failed(message));
             }
         }
-        if let Some(lost) = self.standing.lost() {
+        if let Some(lost) = self.standing.lost_reason() {
             return Err(StartError::failed(lost));
         }
         if result.is_ok() && !self.stays_unclean {
@@ -190,7 +190,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     if peers.is_some() {
         node_file::keep_copy(&data)?;
     }
-    let clients = Arc::new(Clients::new(Uuid::new_v4()));
+    let clients = Arc::new(ClientSecurity::new(Uuid::new_v4()));
     let of_users = |e| {
         StartError::precondition(format!("cannot process the file first_users in {}: {e}", data.display()))
     };
@@ -200,7 +200,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
 
     let admission = Admission::new(serve::connection_limits(&config.broker, descriptors));
     let stages = Arc::new(Stages::default());
-    let standing = Arc::new(Standing::default());
+    let standing = Arc::new(DirectoryStatus::default());
     let board = Arc::new(Board::new(cores, standing.clone()));
     let setup = Setup {
         cluster: origin.cluster,
@@ -214,7 +214,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         read_only: config.read_only,
         caches_reads: config.caches_reads,
         tick: config.tick,
-        sizes: Sizes {
+        sizes: CoreSizes {
             journal_bytes: config.journal_bytes,
             journal_bytes_first: config.journal_bytes_first,
             journal_files: config.journal_files,
@@ -226,9 +226,9 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
             adopted_bytes_min: engine::shard::ADOPTED_BYTES_MIN,
         },
         clients,
-        standing: standing.clone(),
-        writes: LastWrite::default(),
-        tight_cores: TightCores::default(),
+        directory_status: standing.clone(),
+        last_write: LastWrite::default(),
+        tight_cores: ReadMemoryPressure::default(),
     };
     let shared = Arc::new(Shared {
         peers: peers.and_then(|bound| peer_setup(&config.broker, bound, &advertised[0].host)),
@@ -296,7 +296,7 @@ fn peer_setup(settings: &BrokerSettings, bound: SocketAddr, host: &str) -> Optio
         secret: Secret::new(&secret),
         incarnation: Uuid::new_v4(),
         brokers: others.cloned().collect(),
-        names_itself: named.is_some(),
+        is_listed_voter: named.is_some(),
         bootstrap,
         address,
     })
@@ -311,7 +311,7 @@ fn make_room(data: &Path, config: &Config) -> Result<(), StartError> {
         ))
     };
     let disk = space(data).map_err(failed)?;
-    if !engine::node::space_limits(&config.broker, 1).starts_light(disk) {
+    if !engine::node::space_limits(&config.broker, 1).should_release_ballast_at_startup(disk) {
         return Ok(());
     }
     let ballast = drop_ballast(data).map_err(failed)?;

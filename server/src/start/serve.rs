@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use engine::base::CoreId;
 use engine::config::BrokerSettings;
-use engine::controller::Life;
+use engine::controller::BrokerRegistration;
 use engine::io::{DiskError, DiskFault};
 use engine::metadata::Image;
 use engine::node::{
-    BootError, Booted, Control, CoreError, Given, LagTimes, Membership, Node, PeerSetup, Setup, boot,
-    find_cluster, open_core,
+    BootError, Booted, CoreArgs, CoreError, LagTimestampCache, Membership, Node, PeerSetup, QuorumControl,
+    Setup, boot, find_cluster, open_core,
 };
-use engine::shard::{OwnJournal, RecoveryError};
+use engine::shard::{CoreJournal, RecoveryError};
 use futures_util::future::{Either, select};
 use store::runtime::{Task, sleep, spawn};
 use store::{DiskSettings, RingDisk};
@@ -73,9 +73,9 @@ pub(super) struct CoreParts {
 pub(super) struct ForOthers {
     pub(super) node: Arc<Node>,
     pub(super) image: Image,
-    pub(super) journals: Vec<OwnJournal>,
+    pub(super) journals: Vec<CoreJournal>,
     /// In a cluster of several brokers, the life that begins.
-    pub(super) life: Option<Life>,
+    pub(super) life: Option<BrokerRegistration>,
 }
 
 /// Core 0: boots, gives the others what they need, and serves.
@@ -96,9 +96,9 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
                 let found = find_cluster(&CoreRuntime, &disk, network, &shared.setup, peers);
                 unless_stopped(&shared, found).await?.map_err(|e| StartError::precondition(e.to_string()))?
             }
-            _ => Membership::alone(&shared.setup),
+            _ => Membership::standalone(&shared.setup),
         };
-        let life = shared.peers.as_ref().map(|peers| membership.life(&shared.setup, peers));
+        let life = shared.peers.as_ref().map(|peers| membership.registration(&shared.setup, peers));
         let booted = boot(&shared.setup, &membership, &disk, clock::now()).await;
         let Booted { node, image, journals, member, deleted } = booted.map_err(|error| match error {
             BootError::Recovery(refused) => unrecovered(&parts.shared, refused),
@@ -108,7 +108,8 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
         let own = journals.next().expect("a broker has at least one core");
         let (journals, told) = (journals.collect(), life.clone());
         let _ = others.send(ForOthers { node: node.clone(), image: image.clone(), journals, life: told });
-        let begun = Begun { node, image, journal: own, life, control: Some(Control::new(member)), network };
+        let begun =
+            Begun { node, image, journal: own, life, control: Some(QuorumControl::new(member)), network };
         let serving = up(parts, disk, begun).await?;
         let core = serving.core.clone();
         spawn(async move { core.remove_deleted_topics(&deleted).await }).detach();
@@ -122,8 +123,8 @@ pub(super) async fn further(
     parts: CoreParts,
     node: Arc<Node>,
     image: Image,
-    journal: OwnJournal,
-    life: Option<Life>,
+    journal: CoreJournal,
+    life: Option<BrokerRegistration>,
 ) -> Result<(), String> {
     let report = parts.report.clone();
     let result = async {
@@ -212,9 +213,9 @@ struct Serving {
 struct Begun {
     node: Arc<Node>,
     image: Image,
-    journal: OwnJournal,
-    life: Option<Life>,
-    control: Option<Control<CoreRuntime>>,
+    journal: CoreJournal,
+    life: Option<BrokerRegistration>,
+    control: Option<QuorumControl<CoreRuntime>>,
     /// Core 0 has opened it already.
     network: Option<PeerNetwork>,
 }
@@ -226,7 +227,7 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
     let apply = Box::new(move |settings: &BrokerSettings| {
         admission.limit(connection_limits(settings, descriptors));
     });
-    let given = Given { runtime: CoreRuntime, disk, id: parts.id, node, image, control, apply };
+    let given = CoreArgs { runtime: CoreRuntime, disk, id: parts.id, node, image, control, apply };
     let core = open_core(&shared.setup, given, journal).await.map_err(|error| match error {
         CoreError::Recovery(refused) => unrecovered(&shared, refused),
         CoreError::Journal { error: ref of_disk, .. } => {
@@ -247,12 +248,12 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
         shared.admission.clone(),
     );
     let (landing, own) = (net.clone(), Rc::downgrade(&core));
-    core.land_with(move |moving| {
+    core.set_migration_handler(move |moving| {
         let core = own.upgrade().expect("a core outlives its mail");
         landing.adopt(moving, &Handler::new(core));
     });
     parts.mailboxes.open(&core);
-    let mut jobs = core.start_jobs(&shared.setup);
+    let mut jobs = core.start_tasks(&shared.setup);
     let opened =
         parts.doors.peers.map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone())).transpose();
     let network = network.or(opened.map_err(|e| cannot_listen(core.id, e))?);
@@ -264,7 +265,7 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
         unless_stopped(&shared, core.until_registered(&life.session)).await?;
     }
     if core.id == CoreId(0) && !shared.first_users.is_empty() {
-        let added = core.add_first_users(shared.first_users.clone()).await;
+        let added = core.add_bootstrap_users(shared.first_users.clone()).await;
         added.map_err(|e| {
             StartError::failed(format!(
                 "failed to create the users from `ringlog cluster init`: {e}; restart the broker to retry"
@@ -300,7 +301,7 @@ pub(super) fn connection_limits(settings: &BrokerSettings, descriptors: Descript
 }
 
 async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
-    let mut times = LagTimes::default();
+    let mut times = LagTimestampCache::default();
     let (mut question, mut answered) = (None, 0);
     loop {
         let word = board.clock_word(&core);
@@ -334,7 +335,7 @@ impl Serving {
         let stages = &shared.stages;
         stages.reached(Stage::Leave).await;
         if core.id == CoreId(0) {
-            core.leave_cluster().await;
+            core.controlled_shutdown().await;
             stages.set(Stage::Drain);
         }
         stages.reached(Stage::Drain).await;
@@ -346,7 +347,7 @@ impl Serving {
         net.drained(clock::now().mono.after(shared.config.stop)).await;
         stages.drained();
         stages.reached(Stage::Close).await;
-        let closed = core.end(jobs).await;
+        let closed = core.shut_down(jobs).await;
         for job in beside {
             job.cancel().await;
         }

@@ -120,7 +120,7 @@ fn what_asks_for_protection_that_is_not_there_is_refused_in_one_sentence() {
         ("listener.name.x.principal.builder.class=org.example.Builder", "Java classes cannot be loaded"),
         ("authorizer.class.name=org.example.Authorizer", "Java classes cannot be loaded"),
         ("interbroker.ssl.keystore.location=/k", "interbroker.ssl.truststore.location"),
-        ("process.roles=controller", "needs no controllers"),
+        ("process.roles=controller", "dedicated controllers are not supported"),
         ("log.dirs=/disk1,/disk2", "only one data directory"),
         ("log.dirs=${env:DATA}", "config provider \"env\""),
         ("num.partitions=many", "num.partitions"),

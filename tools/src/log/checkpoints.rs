@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use engine::shard::{Checkpoint, CheckpointFlaw, Included};
+use engine::shard::{Checkpoint, CheckpointCoverage, CheckpointDecodeError};
 
 use super::dump::read_small;
 use super::lines::Lines;
@@ -15,7 +15,7 @@ pub(super) struct Checkpoints {
     /// The newest that verifies.
     pub(super) newest: Option<Checkpoint>,
     /// Those that do not, and why.
-    broken: Vec<(PathBuf, CheckpointFlaw)>,
+    broken: Vec<(PathBuf, CheckpointDecodeError)>,
 }
 
 impl Checkpoints {
@@ -27,7 +27,7 @@ impl Checkpoints {
             if !path.exists() {
                 continue;
             }
-            match Checkpoint::explain(&read_small(&path)?) {
+            match Checkpoint::try_decode(&read_small(&path)?) {
                 Ok(read) if found.newest.as_ref().is_none_or(|n| n.generation < read.generation) => {
                     found.newest = Some(read);
                 }
@@ -39,9 +39,12 @@ impl Checkpoints {
     }
 
     /// What the newest one covers, for who reads the journal behind it.
-    pub(super) fn included(&self) -> Included {
+    pub(super) fn included(&self) -> CheckpointCoverage {
         let older = self.newest.is_some() && !self.broken.is_empty();
-        Included { up_to: self.newest.as_ref().map_or(0, |newest| newest.included), older }
+        CheckpointCoverage {
+            up_to: self.newest.as_ref().map_or(0, |newest| newest.included),
+            may_be_older: older,
+        }
     }
 
     /// Says what is wrong with those that do not verify. One is passed over in favour of the other, and the
@@ -50,10 +53,11 @@ impl Checkpoints {
     pub(super) fn tell<W: Write>(&self, report: &mut Report, out: &mut Lines<W>) -> anyhow::Result<()> {
         for (path, flaw) in &self.broken {
             let file = path.display().to_string();
-            let lost = (self.newest.is_none() && self.broken.len() == 2) || *flaw == CheckpointFlaw::Newer;
+            let lost =
+                (self.newest.is_none() && self.broken.len() == 2) || *flaw == CheckpointDecodeError::Newer;
             if lost {
                 let what = format!("{flaw}: no checkpoint of this core is valid");
-                let what = if *flaw == CheckpointFlaw::Newer { flaw.to_string() } else { what };
+                let what = if *flaw == CheckpointDecodeError::Newer { flaw.to_string() } else { what };
                 report.damage(out, &file, Some(flaw.position()), &what)?;
                 continue;
             }

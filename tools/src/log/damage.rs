@@ -55,7 +55,7 @@ fn read<W: Write>(root: &Path, out: &mut Lines<W>) -> anyhow::Result<u64> {
             // A partition of a deleted topic may stand in a checkpoint still.
             let Some(topic) = image.topic_by_id(state.key.topic) else { continue };
             let whose = [("topic", Value::from(topic.name.as_str())), ("partition", state.key.index.into())];
-            for range in state.damages.as_slice() {
+            for range in state.corrupt_ranges.as_slice() {
                 let mut fields = whose.to_vec();
                 fields.extend([
                     ("cause", range.cause.name().into()),
@@ -69,7 +69,7 @@ fn read<W: Write>(root: &Path, out: &mut Lines<W>) -> anyhow::Result<u64> {
                 out.line("damage", "DAMAGE", &fields)?;
                 damages += 1;
             }
-            if state.fenced {
+            if state.quarantined {
                 let mut fields = whose.to_vec();
                 let end = state.segments.end().0;
                 fields.extend([("cause", "journal".into()), ("firstOffset", end.into())]);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use engine::base::Offset;
-use engine::journal::{Entry, EntryKind, FILE_HEADER_BYTES, ShownTo, file_number};
+use engine::journal::{EntryKind, FILE_HEADER_BYTES, HighWatermarkEntry, JournalEntry, file_number};
 use engine::log::index::{OffsetEntry, TimeEntry};
 use engine::log::names::{self, SegmentFile};
 use engine::log::{LeaderEpochs, ProducerTable};
@@ -267,9 +267,9 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> a
         )?;
         for entry in view.entries() {
             let place = &entry.place;
-            if let EntryKind::Ends | EntryKind::Shown = entry.kind {
+            if let EntryKind::LogEnds | EntryKind::HighWatermarks = entry.kind {
                 dump_ends(&entry, out)?;
-                dump_shown(entry.shown(), out)?;
+                dump_shown(entry.high_watermarks(), out)?;
                 continue;
             }
             out.line(
@@ -304,8 +304,8 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> a
 }
 
 /// Where partitions ended that the frame before has something of.
-fn dump_ends<W: Write>(entry: &Entry<'_>, out: &mut Lines<W>) -> anyhow::Result<()> {
-    for end in entry.ends() {
+fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut Lines<W>) -> anyhow::Result<()> {
+    for end in entry.log_ends() {
         let (partition, generation) = (end.key().to_string().into(), end.generation().into());
         let fields = [("partition", partition), ("generation", generation), ("logEnd", end.end().0.into())];
         out.line("end", "|", &fields)?;
@@ -314,7 +314,7 @@ fn dump_ends<W: Write>(entry: &Entry<'_>, out: &mut Lines<W>) -> anyhow::Result<
 }
 
 /// Up to where readers saw partitions that other brokers have too.
-fn dump_shown<W: Write>(shown: &[ShownTo], out: &mut Lines<W>) -> anyhow::Result<()> {
+fn dump_shown<W: Write>(shown: &[HighWatermarkEntry], out: &mut Lines<W>) -> anyhow::Result<()> {
     for shown in shown {
         let (partition, epoch) = (shown.key().to_string().into(), shown.epoch().0.into());
         let fields =
@@ -325,7 +325,7 @@ fn dump_shown<W: Write>(shown: &[ShownTo], out: &mut Lines<W>) -> anyhow::Result
 }
 
 fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
-    let checkpoint = match Checkpoint::explain(&read_small(path)?) {
+    let checkpoint = match Checkpoint::try_decode(&read_small(path)?) {
         Ok(checkpoint) => checkpoint,
         Err(flaw) => return broken(path, &flaw, out),
     };
@@ -356,7 +356,7 @@ fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -
                 ("activeBytes", active.bytes.into()),
                 ("openBytes", state.open.len().into()),
                 ("sealed", state.sealed.into()),
-                ("fenced", state.fenced.into()),
+                ("fenced", state.quarantined.into()),
                 ("leaderEpoch", state.epochs.latest().map_or(-1, |e| e.0).into()),
                 ("producers", state.producers.len().into()),
             ],
@@ -378,7 +378,7 @@ fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -
             dump_producers(&state.producers, out)?;
         }
     }
-    dump_shown(&checkpoint.shown, out)?;
+    dump_shown(&checkpoint.high_watermarks, out)?;
     Ok(0)
 }
 

@@ -42,7 +42,7 @@ fn is_offline(mut broker: Process, lost: &Path) {
     let name = lost.display().to_string();
     until("an unhealthy broker", || broker.page("/health").starts_with("HTTP/1.1 503 "));
     let health = broker.page("/health");
-    assert!(health.contains(&name) && health.contains("started again"), "{health}");
+    assert!(health.contains(&name) && health.contains("restart the broker"), "{health}");
     until("every core to know", || broker.metric("ringlog_offline") == 2);
     let mut client = broker.client();
     for partition in [0, 1] {

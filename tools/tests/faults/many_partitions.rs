@@ -147,5 +147,5 @@ fn a_limit_that_is_too_low_is_one_sentence_with_the_fix() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{said}");
     assert_eq!(said.lines().count(), 1, "{said}");
-    assert!(said.contains("may have 64 files open and needs 96") && said.contains("ulimit -n"), "{said}");
+    assert!(said.contains("limit is 64, but the broker needs 96") && said.contains("ulimit -n"), "{said}");
 }

@@ -71,8 +71,8 @@ fn what_does_not_go_together_is_refused() {
         ("--transactional --acks 1", "--acks all"),
         ("--transactional 0", "at least one record"),
         ("--transactional 5m", "at most 30 s"),
-        ("--tls --null", "keeps nothing"),
-        ("--transactional --null", "keeps nothing"),
+        ("--tls --null", "null broker does not support"),
+        ("--transactional --null", "null broker does not support"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
         let output =

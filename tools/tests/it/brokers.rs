@@ -143,10 +143,7 @@ fn each_of_three_brokers_is_killed_in_turn_and_no_record_is_lost() {
         sent.extend(lines);
     }
     let said = |cause: &str| brokers.iter().map(|broker| broker.said(cause)).sum::<usize>();
-    assert!(
-        said(" is unreachable or cannot write") > 0,
-        "each change of a leader is logged with its cause"
-    );
+    assert!(said(" is unreachable or cannot write") > 0, "each change of a leader is logged with its cause");
     until("a replica that is back is logged too", || said("a follower caught up") > 0);
     let read = ringlog(&all, "consume -t orders --exit", "");
     let mut read: Vec<&str> = read.lines().collect();

@@ -102,7 +102,8 @@ fn brokers_of_one_authority_replicate_and_audit_and_no_other_gets_in() {
         let told = at(1, "consume -t audit --exit", "");
         let created =
             |line: &str| ["created topics", "User:admin", "orders"].iter().all(|word| line.contains(word));
-        told.lines().any(created) && told.matches("before authentication or after session expiry").count() == 3
+        told.lines().any(created)
+            && told.matches("before authentication or after session expiry").count() == 3
     });
     brokers[0].kill();
     assert!(at(2, "consume -t orders --exit", "") == lines);

@@ -91,7 +91,7 @@ fn soft_limits_are_raised_and_connections_beyond_the_hard_one_are_told_of() {
     broker.ended_within(PATIENCE).expect("it ends");
     let said = broker.said();
     let told = said.lines().filter(|line| line.contains("refused a connection")).count();
-    assert!(told == 1 && said.contains("may not have more files open"), "{said}");
+    assert!(told == 1 && said.contains("the open file limit allows only"), "{said}");
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn sigterm_while_producers_run_drains_and_keeps_what_was_acknowledged() {
 fn a_broker_on_the_rings_of_older_kernels_drains_too() {
     for (ring, word) in [("server.ring=plain", "plain"), ("server.ring=glommio", "glommio's")] {
         let said = drains_and_keeps_what_was_acknowledged(&[ring]);
-        assert!(said.contains(&format!("cores have {word} rings")), "{said}");
+        assert!(said.contains(&format!("({word} rings)")), "{said}");
     }
 }
 

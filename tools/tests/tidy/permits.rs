@@ -5,8 +5,14 @@ use crate::source::Source;
 const REQUESTS: &str = "engine/src/node/requests/";
 
 /// What reads a request, or finds a topic.
-const LOOKS: [&str; 6] =
-    ["call.decode(", "Request::decode(", "catalog.topic", "catalog().topic", "image().topic", "partition_lookup::find"];
+const LOOKS: [&str; 6] = [
+    "call.decode(",
+    "Request::decode(",
+    "catalog.topic",
+    "catalog().topic",
+    "image().topic",
+    "partition_lookup::find",
+];
 
 /// What asks the door.
 const ASKS: [&str; 4] = ["permit()", "permit.", "Permit::of(", "reader.may_read("];

@@ -18,7 +18,7 @@ use std::time::Duration;
 use engine::base::NodeId;
 use engine::metadata::{Image, MetadataRecord};
 use engine::node::PeerSetup;
-use engine::peer::{Myself, Secret};
+use engine::peer::{LocalBroker, Secret};
 use uuid::Uuid;
 
 use crate::network::Net;
@@ -66,7 +66,7 @@ impl Crowd {
         let (cluster, cores) = (crowd.image().cluster(), shape.cores);
         for node in (2..=shape.brokers).map(NodeId) {
             let id = shape::id_of(node);
-            let myself = Myself { cluster, node, directory: id, epoch: None, incarnation: id, cores };
+            let myself = LocalBroker { cluster, node, directory: id, epoch: None, incarnation: id, cores };
             crowd.others.push(StandIn::start(crowd.shared.clone(), crowd.universe.net(), myself));
         }
         crowd.pass(Duration::from_millis(200));
@@ -101,8 +101,9 @@ impl Crowd {
     /// Makes a change. How long it took until every core of the real broker had it, and every other broker that follows.
     pub fn change(&self, records: Vec<MetadataRecord>) -> Duration {
         let (core, began) = (self.real().cores[0].clone(), self.universe.now());
-        let made =
-            self.universe.run_until(0, async move { core.change(move |_| (records.clone(), ())).await });
+        let made = self
+            .universe
+            .run_until(0, async move { core.change_metadata(move |_| (records.clone(), ())).await });
         made.expect("it is made");
         self.until_told(began)
     }
@@ -130,7 +131,7 @@ impl Crowd {
             secret: self.shared.secret.clone(),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: Vec::new(),
-            names_itself: true,
+            is_listed_voter: true,
             bootstrap: Vec::new(),
             address: Net::address(0),
         };

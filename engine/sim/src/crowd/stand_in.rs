@@ -11,13 +11,13 @@ use bytes::Bytes;
 use engine::base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
 use engine::io::{Link, Network, Runtime};
 use engine::metadata::Position;
-use engine::node::Word;
+use engine::node::RpcMessage;
 use engine::peer::{
-    Answer, Answering, Dialling, Frame, GREETING_BYTES_MAX, Intake, Myself, PART_BYTES_MAX, PART_HEAD_BYTES,
-    Place, Secret, WINDOW_BYTES, Whom,
+    DialTarget, HANDSHAKE_BYTES_MAX, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
+    PART_BYTES_MAX, PART_HEADER_BYTES, PartHeader, PeerFrame, ReceiveWindow, Secret, WINDOW_BYTES,
 };
-use engine::quorum::Committed;
-use engine::replica::{Copied, Copy, Told, What};
+use engine::quorum::CommittedMetadata;
+use engine::replica::{ReplicatePartition, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
 use futures_util::future::select;
 
 use crate::network::{Net, SimLink, SimNetwork};
@@ -60,14 +60,14 @@ impl Shared {
 /// What one of its cores has to say to the real broker's of the same number.
 #[derive(Default)]
 struct Mouth {
-    words: RefCell<VecDeque<Word>>,
+    words: RefCell<VecDeque<RpcMessage>>,
     changed: Signal,
 }
 
 /// One of them.
 pub(super) struct StandIn {
     shared: Rc<Shared>,
-    myself: Myself,
+    myself: LocalBroker,
     mouths: Vec<Mouth>,
     /// How far it has the metadata; `None` while it does not follow them.
     known: Cell<Option<Position>>,
@@ -77,7 +77,7 @@ pub(super) struct StandIn {
 
 impl StandIn {
     /// It takes connections as the machine of its id, and dials machine 0.
-    pub(super) fn start(shared: Rc<Shared>, net: &Net, myself: Myself) -> Rc<StandIn> {
+    pub(super) fn start(shared: Rc<Shared>, net: &Net, myself: LocalBroker) -> Rc<StandIn> {
         let mouths = (0..myself.cores).map(|_| Mouth::default()).collect();
         let (known, dialled, tasks) = Default::default();
         let this = Rc::new(StandIn { shared, myself, mouths, known, dialled, tasks });
@@ -108,7 +108,7 @@ impl StandIn {
     /// It has the metadata up to there, and asks for more from now on.
     pub(super) fn follow(&self, after: Position) {
         self.known.set(Some(after));
-        self.say(CoreId(0), Word::Follow { question: after.index, after });
+        self.say(CoreId(0), RpcMessage::FetchMetadata { question: after.index, after });
     }
 
     /// Its process ends, and so its connections.
@@ -120,7 +120,7 @@ impl StandIn {
         self.tasks.borrow_mut().push(self.shared.runtime.start(task));
     }
 
-    fn say(&self, core: CoreId, word: Word) {
+    fn say(&self, core: CoreId, word: RpcMessage) {
         let mouth = &self.mouths[usize::from(core.0)];
         mouth.words.borrow_mut().push_back(word);
         mouth.changed.notify();
@@ -138,18 +138,18 @@ impl StandIn {
         let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
         let link = network.dial(&Net::address(0)).await.ok()?;
         self.dialled.update(|dialled| dialled + 1);
-        let (secret, whom) = (self.shared.secret.clone(), Whom { node: None, core });
+        let (secret, whom) = (self.shared.secret.clone(), DialTarget { node: None, core });
         let mut dialling =
-            Dialling::new(&self.myself, secret, core, self.dialled.get(), whom, runtime.random_id());
-        let hello = dialling.hello(&link.receive(GREETING_BYTES_MAX).await.ok()?).ok()?;
+            OutboundHandshake::new(&self.myself, secret, core, self.dialled.get(), whom, runtime.random_id());
+        let hello = dialling.hello(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         link.send(&[&hello]).await.ok()?;
-        dialling.answered(&link.receive(GREETING_BYTES_MAX).await.ok()?).ok()?;
+        dialling.finish(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
         self.shared.count(|traffic| traffic.connections += 1);
         // The last question may have gone with the last connection.
-        mouth.words.borrow_mut().retain(|word| !matches!(word, Word::Follow { .. }));
+        mouth.words.borrow_mut().retain(|word| !matches!(word, RpcMessage::FetchMetadata { .. }));
         self.known.get().filter(|_| core == CoreId(0)).into_iter().for_each(|known| self.follow(known));
         // As a real one, it waits for no acknowledgement before its next word.
-        let listens = async { while link.receive(GREETING_BYTES_MAX).await.is_ok() {} };
+        let listens = async { while link.receive(HANDSHAKE_BYTES_MAX).await.is_ok() {} };
         select(pin!(self.speak(core, &link)), pin!(listens)).await;
         None
     }
@@ -163,12 +163,13 @@ impl StandIn {
             let frame = match (word, probe_at.since(runtime.monotonic())) {
                 (Some(word), _) => {
                     number += 1;
-                    Frame::Part { place: Place { number, is_last: true }, bytes: &word.encode() }.encode()
+                    PeerFrame::Part { place: PartHeader { number, is_last: true }, bytes: &word.encode() }
+                        .encode()
                 }
                 (None, Duration::ZERO) => {
                     probe_at = probe_at.after(PROBE_EVERY);
                     self.shared.count(|traffic| traffic.probes += 1);
-                    Frame::Probe.encode()
+                    PeerFrame::Probe.encode()
                 }
                 (None, left) => {
                     runtime.limited(left, changed).await;
@@ -181,11 +182,11 @@ impl StandIn {
 
     /// One connection from the real broker, until it ends.
     async fn hear(&self, link: SimLink) -> Option<()> {
-        let answering = Answering::new(self.shared.runtime.random_id());
+        let answering = InboundHandshake::new(self.shared.runtime.random_id());
         link.send(&[&answering.challenge()]).await.ok()?;
-        let hello = link.receive(GREETING_BYTES_MAX).await.ok()?;
-        let answer = answering.answer(&hello, &self.myself, &self.shared.secret, WINDOW_BYTES as u32);
-        let Answer::Welcome(guest, welcome) = answer else {
+        let hello = link.receive(HANDSHAKE_BYTES_MAX).await.ok()?;
+        let answer = answering.respond(&hello, &self.myself, &self.shared.secret, WINDOW_BYTES as u32);
+        let HandshakeOutcome::Welcome(guest, welcome) = answer else {
             panic!("the real broker is not welcome: {answer:?}")
         };
         link.send(&[&welcome]).await.ok()?;
@@ -194,44 +195,54 @@ impl StandIn {
             return None;
         }
         self.shared.count(|traffic| traffic.connections += 1);
-        let mut intake = Intake::default();
+        let mut intake = ReceiveWindow::default();
         loop {
-            let frame = link.receive(PART_HEAD_BYTES + PART_BYTES_MAX).await.ok()?;
-            match Frame::decode(&frame).expect("a frame") {
-                Frame::Part { place, .. } => {
-                    let part = Bytes::from(frame).slice(PART_HEAD_BYTES..);
-                    if let Some(message) = intake.came(place, part).expect("the next part") {
-                        intake.take();
-                        self.take(guest.wanted_core, &message);
+            let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await.ok()?;
+            match PeerFrame::decode(&frame).expect("a frame") {
+                PeerFrame::Part { header: place, .. } => {
+                    let part = Bytes::from(frame).slice(PART_HEADER_BYTES..);
+                    if let Some(message) = intake.receive(place, part).expect("the next part") {
+                        intake.consume();
+                        self.take(guest.target_core, &message);
                     }
                 }
                 _ => self.shared.count(|traffic| traffic.probes += 1),
             }
             let through = intake.acknowledge(self.shared.runtime.monotonic());
-            link.send(&[&Frame::Ack { through }.encode()]).await.ok()?;
+            link.send(&[&PeerFrame::Ack { through }.encode()]).await.ok()?;
         }
     }
 
     fn take(&self, core: CoreId, message: &Bytes) {
-        match Word::decode(message).expect("a word") {
-            Word::Copies(copies) => {
-                let has = |copy: &Copy| Told { key: copy.key, turn: copy.turn, what: What::Taken(copy.from) };
-                let told = copies.copies.iter().map(has).collect();
-                self.say(core, Word::Copied(Copied { number: copies.number, told }));
+        match RpcMessage::decode(message).expect("a word") {
+            RpcMessage::Replicate(copies) => {
+                let has = |copy: &ReplicatePartition| ReplicatePartitionResponse {
+                    key: copy.key,
+                    attempt: copy.attempt,
+                    result: ReplicateResult::Appended(copy.from),
+                };
+                let told = copies.partitions.iter().map(has).collect();
+                self.say(
+                    core,
+                    RpcMessage::ReplicateResponse(ReplicateResponse {
+                        request_id: copies.request_id,
+                        partitions: told,
+                    }),
+                );
             }
-            Word::Reach { question, keys } => {
+            RpcMessage::QueryLogs { request_id: question, keys } => {
                 let reaches = keys.into_iter().map(|key| (key, (LeaderEpoch(-1), Offset::ZERO))).collect();
-                self.say(core, Word::Reaches { question, reaches });
+                self.say(core, RpcMessage::LogEnds { question, reaches });
             }
-            Word::News { committed, .. } => {
+            RpcMessage::FetchMetadataResponse { committed, .. } => {
                 self.shared.count(|traffic| {
                     traffic.news += 1;
                     traffic.news_bytes += message.len() as u64;
-                    traffic.snapshots += u64::from(matches!(committed, Committed::All(_)));
+                    traffic.snapshots += u64::from(matches!(committed, CommittedMetadata::Snapshot(_)));
                 });
                 let last = match committed {
-                    Committed::Entries(entries) => entries.last().map(|entry| entry.position),
-                    Committed::All(bytes) => Some(
+                    CommittedMetadata::Entries(entries) => entries.last().map(|entry| entry.position),
+                    CommittedMetadata::Snapshot(bytes) => Some(
                         engine::metadata::storage::decode_snapshot(&bytes).expect("a snapshot").position(),
                     ),
                 };

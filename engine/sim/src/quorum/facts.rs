@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use engine::base::VoterId;
 use engine::metadata::{Image, Position};
-use engine::quorum::{Body, Election, Message, QuorumStatus, Role};
+use engine::quorum::{ElectionKind, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole};
 
 /// Everything that was seen.
 #[derive(Default)]
@@ -32,11 +32,13 @@ impl Facts {
     }
 
     /// A voter says something.
-    pub(super) fn said(&mut self, message: &Message) -> Result<(), String> {
-        let Message { from, to, term, ref body } = *message;
+    pub(super) fn said(&mut self, message: &RaftMessage) -> Result<(), String> {
+        let RaftMessage { from, to, term, ref body } = *message;
         let vote = match body {
-            Body::VoteRequest { election: Election::Term | Election::Transfer, .. } => Some(from),
-            Body::Vote { election: Election::Term, is_granted: true } => Some(to),
+            RaftMessageBody::VoteRequest {
+                election: ElectionKind::Regular | ElectionKind::Transfer, ..
+            } => Some(from),
+            RaftMessageBody::Vote { election: ElectionKind::Regular, is_granted: true } => Some(to),
             _ => None,
         };
         if let Some(vote) = vote {
@@ -47,7 +49,8 @@ impl Facts {
         }
         let is_question = matches!(
             body,
-            Body::VoteRequest { election: Election::Pre, .. } | Body::Vote { election: Election::Pre, .. }
+            RaftMessageBody::VoteRequest { election: ElectionKind::PreVote, .. }
+                | RaftMessageBody::Vote { election: ElectionKind::PreVote, .. }
         );
         let newest = self.terms.entry(from).or_default();
         if !is_question && term < *newest {
@@ -69,7 +72,7 @@ impl Facts {
         let QuorumStatus { id, term, .. } = *status;
         // Who is alone leads in terms that nobody hears of before its log has them.
         let is_known = status.voters.len() > 1 || image.position().term == term;
-        if status.role == Role::Leader && is_known {
+        if status.role == RaftRole::Leader && is_known {
             let first = *self.leaders.entry(term).or_insert(id);
             if first != id {
                 return Err(format!("{id} leads in term {term}, and {first} does"));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use engine::quorum::{Committed, Message};
+use engine::quorum::{CommittedMetadata, RaftMessage};
 
 use crate::random::Random;
 
@@ -13,9 +13,9 @@ const WAY_US: std::ops::Range<u64> = 50..3_000;
 #[derive(Clone, Debug)]
 pub(super) enum Said {
     /// As a voter.
-    Vote(Message),
+    Vote(RaftMessage),
     /// What is committed, for it was asked.
-    News(Committed),
+    News(CommittedMetadata),
 }
 
 /// One way of a connection.

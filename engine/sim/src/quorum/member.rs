@@ -6,7 +6,9 @@ use std::rc::Rc;
 
 use engine::base::{Instant, VoterId};
 use engine::metadata::{Belongs, MetadataRecord, OpenError, Position, ReplicaKey, belongs, bind};
-use engine::quorum::{Committed, Member as Part, Message, NotTaken, Voter, VoterError};
+use engine::quorum::{
+    CommittedMetadata, MetadataCatchUpError, QuorumMember as Part, RaftMessage, Voter, VoterError,
+};
 
 use crate::disk::SimDisk;
 use crate::faults::{CutAt, Side};
@@ -17,9 +19,9 @@ use crate::world::World;
 /// What reaches a member.
 pub(super) enum Input {
     /// What a voter says.
-    Heard(Message),
+    Heard(RaftMessage),
     /// What is committed.
-    Told(Committed),
+    Told(CommittedMetadata),
     /// The connection to another one has ended.
     Disconnected(VoterId),
 }
@@ -41,7 +43,7 @@ pub(super) struct Member {
     /// Its part in the quorum, while its process runs.
     pub(super) part: Option<Part<SimDisk>>,
     /// What it was told, and has not written yet.
-    pub(super) told: Vec<Committed>,
+    pub(super) told: Vec<CommittedMetadata>,
     pub(super) inbox: VecDeque<Input>,
     /// It does nothing before then, µs: its disk is at work, or it stands still.
     pub(super) busy_until: u64,
@@ -128,7 +130,7 @@ impl Member {
     ///
     /// # Errors
     /// It cannot go on.
-    pub(super) fn settle(&mut self, now: u64) -> Result<(Vec<(u64, Message)>, Settled), String> {
+    pub(super) fn settle(&mut self, now: u64) -> Result<(Vec<(u64, RaftMessage)>, Settled), String> {
         let Some(mut part) = self.part.take() else { return Ok((Vec::new(), Settled::Stopped)) };
         let (world, said) = (self.world.clone(), Rc::new(RefCell::new(Vec::new())));
         let began = world.now().mono.0;
@@ -139,17 +141,17 @@ impl Member {
             let mut taken = Ok(());
             for news in told {
                 let one = match &mut part {
-                    Part::Voter(voter) => voter.learn(news).await,
-                    Part::Observer(observer) => observer.take(news).await,
+                    Part::Voter(voter) => voter.catch_up(news).await,
+                    Part::Observer(observer) => observer.apply_committed(news).await,
                 };
                 taken = taken.and(one);
             }
             let say = |message| saying.borrow_mut().push((passed(&inner), message));
             let settled = match &mut part {
-                Part::Voter(voter) => voter.settle(say).await,
+                Part::Voter(voter) => voter.process_ready(say).await,
                 Part::Observer(_) => Ok(()),
             };
-            let (part, turned) = part.take_part(own).await;
+            let (part, turned) = part.update_role(own).await;
             (part, settled, taken.and(turned))
         });
         self.busy_until = passed(&world);
@@ -157,9 +159,11 @@ impl Member {
         let Some((part, settled, taken)) = done else { return Ok((said, Settled::Stopped)) };
         self.part = Some(part);
         match (settled, taken) {
-            (Err(VoterError::Write(_)), _) | (Ok(()), Err(NotTaken::Write(_))) => Ok((said, Settled::Failed)),
+            (Err(VoterError::Write(_)), _) | (Ok(()), Err(MetadataCatchUpError::Write(_))) => {
+                Ok((said, Settled::Failed))
+            }
             // Somebody else was first to tell it.
-            (Ok(()), Ok(()) | Err(NotTaken::Gap { .. })) => Ok((said, Settled::Done)),
+            (Ok(()), Ok(()) | Err(MetadataCatchUpError::Gap { .. })) => Ok((said, Settled::Done)),
             (Err(error), _) => Err(format!("voter {}: {error}", self.id)),
             (_, Err(error)) => Err(format!("{} was told: {error}", self.id)),
         }

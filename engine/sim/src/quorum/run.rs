@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use engine::base::{NodeId, TopicId};
 use engine::metadata::{ConfigResource, MetadataRecord, Position, ReplicaKey};
-use engine::quorum::{Body, Committed, ELECTION_MAX, Member as Part, Message, Refused, Role};
+use engine::quorum::{
+    CommittedMetadata, ELECTION_TIMEOUT_MAX, QuorumMember as Part, RaftMessage, RaftMessageBody,
+    RaftMessageError, RaftRole,
+};
 use uuid::Uuid;
 
 use super::facts::Facts;
@@ -122,7 +125,7 @@ impl Run {
             Act::Damage { voter, draw } => self.damage(voter, draw)?,
             Act::Transfer { voter } => {
                 if let Some(voter) = self.members[voter].voter_mut() {
-                    voter.transfer();
+                    voter.transfer_leadership();
                 }
             }
             Act::Voters { by, draw } => {
@@ -270,10 +273,10 @@ impl Run {
             }
         };
         self.note(&[way.0 as u64, way.1 as u64, message.term], || format!("{way:?}: {}", told(&message)));
-        self.story.parted += u64::from(matches!(message.body, Body::Parted { .. }));
-        self.story.installed += u64::from(matches!(message.body, Body::Snapshot { .. }));
+        self.story.parted += u64::from(matches!(message.body, RaftMessageBody::AppendRejected { .. }));
+        self.story.installed += u64::from(matches!(message.body, RaftMessageBody::Snapshot { .. }));
         // What voters say is what they would read.
-        let read = Message::decode(&message.encode()).expect("what we write, we read");
+        let read = RaftMessage::decode(&message.encode()).expect("what we write, we read");
         assert_eq!(read, message);
         self.members[way.1].inbox.push_back(Input::Heard(read));
     }
@@ -298,7 +301,8 @@ impl Run {
                     let words = told(&message);
                     match of.step(message) {
                         // It may have had a vote a moment ago, or may get one.
-                        Ok(()) | Err(Refused::Stranger { .. } | Refused::Busy) => {}
+                        Ok(())
+                        | Err(RaftMessageError::UnknownVoter { .. } | RaftMessageError::WritePending) => {}
                         Err(refused) => return Err(format!("{refused}, to {words}")),
                     }
                 }
@@ -314,7 +318,8 @@ impl Run {
         let member = &self.members[one];
         let is_led = match &member.part {
             Some(Part::Voter(voter)) => {
-                voter.due().is_none() || self.now - member.led_at < 2 * ELECTION_MAX.as_micros() as u64
+                voter.next_tick().is_none()
+                    || self.now - member.led_at < 2 * ELECTION_TIMEOUT_MAX.as_micros() as u64
             }
             _ => false,
         };
@@ -328,9 +333,10 @@ impl Run {
         else {
             return;
         };
-        let entries = source.behind(part.certain().position());
-        let committed = entries.map_or_else(|| Committed::all(source.certain()), Committed::Entries);
-        if committed != Committed::Entries(Vec::new()) {
+        let entries = source.committed_after(part.durable_image().position());
+        let committed = entries
+            .map_or_else(|| CommittedMetadata::snapshot(source.durable_image()), CommittedMetadata::Entries);
+        if committed != CommittedMetadata::Entries(Vec::new()) {
             self.links.send((other, one), self.now, Said::News(committed), &mut self.random);
         }
     }
@@ -397,13 +403,13 @@ impl Run {
     fn look(&mut self, number: usize) -> Result<(), String> {
         let member = &self.members[number];
         let Some(part) = &member.part else { return Ok(()) };
-        let Part::Voter(voter) = part else { return self.facts.applied(member.id, part.certain()) };
+        let Part::Voter(voter) = part else { return self.facts.applied(member.id, part.durable_image()) };
         let (status, image) = (voter.status(), voter.image());
         let applied = image.position().index;
         for (_, position) in self.asked.extract_if(.., |(asked, at)| *asked == number && at.index <= applied)
         {
             // Who leads in the same term still has made what it proposed.
-            if status.role == Role::Leader && status.term == position.term {
+            if status.role == RaftRole::Leader && status.term == position.term {
                 self.facts.promise(position);
                 self.story.changes += 1;
             }
@@ -434,7 +440,7 @@ impl Run {
         }
         let last = self.facts.last().expect("a change was made").clone();
         for member in self.members.iter().filter(|member| !member.is_damaged) {
-            let image = member.part.as_ref().map(|part| part.certain());
+            let image = member.part.as_ref().map(|part| part.durable_image());
             if image != Some(&last) {
                 let position = image.map(|image| image.position());
                 return Err(format!("{} is at {position:?}, not at {:?}", member.id, last.position()));
@@ -447,7 +453,7 @@ impl Run {
     }
 
     fn leads(&self, voter: usize) -> bool {
-        self.members[voter].voter().is_some_and(|voter| voter.status().role == Role::Leader)
+        self.members[voter].voter().is_some_and(|voter| voter.status().role == RaftRole::Leader)
     }
 
     fn note(&mut self, numbers: &[u64], words: impl FnOnce() -> String) {
@@ -461,12 +467,12 @@ impl Run {
 }
 
 /// A message without the bytes in it.
-fn told(message: &Message) -> String {
+fn told(message: &RaftMessage) -> String {
     let words = match &message.body {
-        Body::Append { before, committed, entries } => {
+        RaftMessageBody::Append { before, committed, entries } => {
             format!("{} entries behind {before:?}, committed {committed}", entries.len())
         }
-        Body::Snapshot { position, .. } => format!("a snapshot at {position:?}"),
+        RaftMessageBody::Snapshot { position, .. } => format!("a snapshot at {position:?}"),
         other => format!("{other:?}"),
     };
     format!("term {}: {words}", message.term)

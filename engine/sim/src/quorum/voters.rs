@@ -1,7 +1,7 @@
 //! Others vote: whom a client asks for, and whose disk may be lost without harm.
 
 use engine::metadata::{Position, ReplicaKey, VoterSet};
-use engine::quorum::{Member as Part, NotChanged};
+use engine::quorum::{QuorumMember as Part, VoterChangeError};
 use uuid::Uuid;
 
 use super::member::Member;
@@ -51,8 +51,10 @@ impl Voters {
                 self.begun = position;
                 true
             }
-            Err(NotChanged::NotLeader | NotChanged::Underway | NotChanged::Leads) => false,
-            Err(NotChanged::Unfit) => panic!("{whole:?} may vote"),
+            Err(
+                VoterChangeError::NotLeader | VoterChangeError::InProgress | VoterChangeError::RemovesLeader,
+            ) => false,
+            Err(VoterChangeError::InvalidVoterSet) => panic!("{whole:?} may vote"),
         }
     }
 
@@ -68,7 +70,7 @@ impl Voters {
             members.iter().enumerate().filter(|(other, m)| *other != one && !m.is_damaged).map(|(_, m)| {
                 match &m.part {
                     Some(Part::Observer(_)) => u64::MAX,
-                    Some(part) => part.certain().position().index,
+                    Some(part) => part.durable_image().position().index,
                     None => 0,
                 }
             });

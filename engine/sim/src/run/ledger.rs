@@ -453,7 +453,7 @@ fn retention(settings: &TopicSettings) -> (Option<u64>, Option<u64>) {
 }
 
 /// The bytes of a fetch in one piece.
-pub(crate) fn joined<D: Disk>(fetched: &engine::shard::Fetched<D::Chunk>) -> Vec<u8> {
+pub(crate) fn joined<D: Disk>(fetched: &engine::shard::FetchedBatches<D::Chunk>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(fetched.bytes);
     fetched.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
     bytes

@@ -4,7 +4,7 @@
 use engine::base::PartitionKey;
 use engine::io::IO_BYTES_MAX;
 use engine::partition::HostedPartition;
-use engine::shard::{DamagedPart, RecoveryReport, Shard};
+use engine::shard::{KnownCorruption, RecoveryReport, Shard};
 
 use super::machine::{BEAT, Machine, NO_ERRORS};
 use super::plan::{Crash, Weather};
@@ -111,21 +111,21 @@ impl Machine {
         self.story.states += report.states;
         let fenced: Vec<PartitionKey> = shards
             .iter()
-            .flat_map(Shard::damages)
+            .flat_map(Shard::known_corruptions)
             .filter_map(|part| match part {
-                DamagedPart::Journal(key, _) => Some(key),
-                DamagedPart::Range(..) => None,
+                KnownCorruption::Journal(key, _) => Some(key),
+                KnownCorruption::Range(..) => None,
             })
             .collect();
-        let found = report.frames_damaged > 0 || !fenced.is_empty();
-        let told = found || report.journals_kept > 0;
+        let found = report.frames_corrupt > 0 || !fenced.is_empty();
+        let told = found || report.journals_set_aside > 0;
         self.story.damages_told += u64::from(told);
         // A file with a block that could not be read is kept aside too.
         let may_keep = self.atlas.has_any() || erred;
         if found && !self.atlas.has_any() || told && !may_keep {
             return Err(format!("recovery takes a crash for damage: {report:?}"));
         }
-        if let Some(missing) = report.partitions_damaged.iter().find(|key| !fenced.contains(key)) {
+        if let Some(missing) = report.partitions_quarantined.iter().find(|key| !fenced.contains(key)) {
             return Err(format!("{missing} is told as damaged and not listed"));
         }
         if let Some(intact) = fenced.iter().find(|key| !self.atlas.is_suspect(key)) {

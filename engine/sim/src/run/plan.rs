@@ -325,7 +325,7 @@ impl Scene {
             journal_files: random.within(2..5) as usize,
             frame_bytes_early: [0, 1024, 64 * 1024][random.index(3)],
             extent_bytes_min: [BLOCK, BLOCK, 4 * BLOCK][random.index(3)],
-            extent_bytes_min_used: BLOCK,
+            extent_bytes_min_reused: BLOCK,
             producer_expiration_ms: PRODUCER_EXPIRATION_MS,
             retention_check_interval_ms: (BEAT * BEATS_PER_ROUND).as_millis() as u64,
             ..ShardSettings::default()

@@ -9,7 +9,9 @@ use engine::base::{Offset, PartitionKey, ProducerEpoch, ProducerId, Signal, Wall
 use engine::log::{Cause, DamagedRange};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{AppendError, CutError, DeleteRecords, DeleteRecordsError, FetchError, Shard, Ticket};
+use engine::shard::{
+    AppendError, DeleteRecords, DeleteRecordsError, FetchError, Shard, Ticket, TruncateError,
+};
 
 use super::atlas;
 use super::ledger::{Ledger, joined};
@@ -206,7 +208,7 @@ impl Topic {
         let appended = loop {
             match shard.append(world.now(), key, &sent.bytes) {
                 Ok(appended) => break appended,
-                Err(AppendError::NoRoom) => shard.room().await,
+                Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                 Err(
                     error @ (AppendError::UnknownPartition
                     | AppendError::LargerThanSegment { .. }
@@ -331,7 +333,7 @@ impl Topic {
         self.ledger.borrow_mut().begin_cut(bounds.log_start, to).map_err(told)?;
         self.hosted.borrow_mut().leader_epoch.0 += 1;
         let epoch = self.hosted.borrow().leader_epoch;
-        let cut = shard.cut(key, Offset(to), epoch).await;
+        let cut = shard.truncate(key, Offset(to), epoch).await;
         world.note(&[13, to as u64, u64::from(cut.is_ok())], || format!("{key} is cut at {to}: {cut:?}"));
         match cut {
             Ok(()) => {
@@ -340,9 +342,13 @@ impl Topic {
                 Ok(true)
             }
             // It may be cut in memory alone.
-            Err(CutError::Offline | CutError::Disk(_)) => Ok(false),
+            Err(TruncateError::Offline | TruncateError::Disk(_)) => Ok(false),
             // A client deleted more meanwhile, or the place lies in damage.
-            Err(error @ (CutError::OutOfRange { .. } | CutError::NoBoundary(_) | CutError::Fenced(_))) => {
+            Err(
+                error @ (TruncateError::OutOfRange { .. }
+                | TruncateError::NotBatchBoundary(_)
+                | TruncateError::Quarantined(_)),
+            ) => {
                 let log_start = shard.bounds(key).map_or(0, |bounds| bounds.log_start.0);
                 if log_start <= to && !self.is_damaged(world) && !world.has_errors() {
                     return Err(told(error.to_string()));
@@ -400,8 +406,8 @@ impl Topic {
             // It was cut.
             Err(FetchError::OutOfRange(now)) if now.high_watermark.0 < end => {}
             Err(FetchError::Disk(_)) if world.has_errors() => {}
-            Err(FetchError::Fenced(range)) => self.meet(&world, &range).map_err(told)?,
-            Err(FetchError::Damaged(_)) if self.is_damaged(&world) => {}
+            Err(FetchError::Quarantined(range)) => self.meet(&world, &range).map_err(told)?,
+            Err(FetchError::Corrupt(_)) if self.is_damaged(&world) => {}
             Err(error) => return Err(format!("{key}: a read at {from} of {start}..{end} failed: {error}")),
         }
         Ok(())
@@ -453,7 +459,9 @@ impl Topic {
             let began = self.ledger.borrow_mut().begin_read();
             let fetched = match shard.read(key, Offset(next), 100_000, true).await {
                 Ok(fetched) => fetched,
-                Err(FetchError::Fenced(range)) if waits < WAITS_MAX && self.is_passing(&world, &range) => {
+                Err(FetchError::Quarantined(range))
+                    if waits < WAITS_MAX && self.is_passing(&world, &range) =>
+                {
                     // The disk works again, and that is tried after a while.
                     waits += 1;
                     let until = range.found_at.0 + UNREADABLE_AGAIN_MS - world.now().wall.0;
@@ -461,7 +469,7 @@ impl Topic {
                     shard.tick(world.now());
                     continue;
                 }
-                Err(FetchError::Fenced(range)) => {
+                Err(FetchError::Quarantined(range)) => {
                     self.meet(&world, &range).map_err(told)?;
                     next = range.end.0;
                     continue;

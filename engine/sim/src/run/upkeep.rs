@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::shard::{DamagedPart, Shard};
+use engine::shard::{KnownCorruption, Shard};
 
 use super::story::Story;
 use super::topic::Finding;
@@ -25,8 +25,9 @@ pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut Story) -> F
     if stats.compaction_errors > 0 {
         return Err("a round of compaction failed on a disk that works".to_owned());
     }
-    let listed = shard.damages().into_iter().find(|part| matches!(part, DamagedPart::Range(..)));
-    if scrub.damaged > 0 || listed.is_some() {
+    let listed =
+        shard.known_corruptions().into_iter().find(|part| matches!(part, KnownCorruption::Range(..)));
+    if scrub.corrupt_ranges > 0 || listed.is_some() {
         return Err(format!("damage is listed on a disk that works: {listed:?}, {scrub:?}"));
     }
     Ok(())

@@ -38,7 +38,7 @@ impl Cluster {
     /// Where the replica of a broker begins, and up to where it shows what it has.
     fn bounds(&self, machine: usize, key: PartitionKey) -> (Offset, Offset) {
         let cores = &self.nodes[machine].as_ref().expect("it runs").cores;
-        let ends = cores.iter().find_map(|core| core.shard.replica_ends(key)).expect("it has a replica");
+        let ends = cores.iter().find_map(|core| core.shard.replica_offsets(key)).expect("it has a replica");
         (ends.log_start, ends.high_watermark)
     }
 
@@ -416,7 +416,7 @@ fn a_coordinator_reads_its_log_again_if_another_broker_led_meanwhile() {
     }
     let Position { index, term } = image.position();
     image.advance(Position { index: index + 2, term });
-    core.follow(image);
+    core.apply_image(image);
     let (groups, is_loading) = core.group_list();
     assert!(groups.is_empty() && is_loading, "nobody answers from what it remembers");
 }

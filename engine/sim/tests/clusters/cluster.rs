@@ -6,7 +6,7 @@ mod audit;
 mod elections;
 #[path = "cluster/failover.rs"]
 mod failover;
-#[path = "cluster/founding.rs"]
+#[path = "cluster/bootstrap.rs"]
 mod founding;
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use engine::io::Runtime;
 use engine::node::PeerSetup;
 use engine::peer::Secret;
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
-use engine::shard::ReplicaEnds;
+use engine::shard::ReplicaOffsets;
 use sim::node::{Connection, setup};
 use sim::runtime::SimRuntime;
 use sim::world::Running;
@@ -93,7 +93,7 @@ impl Cluster {
                 .filter(|_| founds)
                 .map(|other| (NodeId(id(other)), Net::address(other)))
                 .collect(),
-            names_itself: founds,
+            is_listed_voter: founds,
             bootstrap: bootstrap.into_iter().collect(),
             address: Net::address(machine),
         }
@@ -337,17 +337,17 @@ impl Cluster {
     }
 
     /// Where partition 0 of a topic begins and ends on each broker; all run.
-    pub(crate) fn ends(&self, name: &'static str) -> Vec<ReplicaEnds> {
+    pub(crate) fn ends(&self, name: &'static str) -> Vec<ReplicaOffsets> {
         let ends = |machine| self.ends_on(machine, name).expect("it has a replica");
         (0..self.nodes.len()).map(ends).collect()
     }
 
     /// The same on one of them, if it has a replica.
-    pub(crate) fn ends_on(&self, machine: usize, name: &'static str) -> Option<ReplicaEnds> {
+    pub(crate) fn ends_on(&self, machine: usize, name: &'static str) -> Option<ReplicaOffsets> {
         let cores = &self.nodes[machine].as_ref().expect("it runs").cores;
         let catalog = cores[0].catalog();
         let key = PartitionKey { topic: catalog.image().topic(name).expect("it was created").id, index: 0 };
-        cores.iter().find_map(|core| core.shard.replica_ends(key))
+        cores.iter().find_map(|core| core.shard.replica_offsets(key))
     }
 
     /// Sends a record once, and waits for all replicas. `None` if it was refused, or nobody answered.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::base::Offset;
 use engine::record::{BatchBuilder, Codec};
-use engine::txn::Producer;
+use engine::txn::ProducerIdAndEpoch;
 use wire::{ErrorCode, alter_partition_reassignments as reassign, delete_records};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
@@ -51,13 +51,13 @@ fn write(cluster: &Cluster, keys: &[&str], value: Option<&[u8]>) {
 
 fn begin(cluster: &Cluster, epoch: i16, key: &str) {
     assert_eq!(
-        send(cluster, TOPIC, 9, vec![transactional(Producer { id: 7, epoch }, key)]),
+        send(cluster, TOPIC, 9, vec![transactional(ProducerIdAndEpoch { id: 7, epoch }, key)]),
         [ErrorCode::None]
     );
 }
 
 fn end(cluster: &Cluster, epoch: i16, committed: bool) {
-    let request = markers(Producer { id: 7, epoch }, committed, &[TOPIC]);
+    let request = markers(ProducerIdAndEpoch { id: 7, epoch }, committed, &[TOPIC]);
     let leader = cluster.leader(TOPIC).expect("a leader");
     let body = cluster.ask(leader, async move |connection| connection.call(1, &request).await);
     assert_eq!(marker_errors(&body.expect("a response")), [ErrorCode::None]);
@@ -162,7 +162,7 @@ fn a_follower_keeps_its_log_while_the_leader_has_undetected_corruption() {
     cluster.start_all();
     cluster.universe.pass(WHOLE);
     let (shard, key) = replica(&cluster, LATE, TOPIC);
-    let read = async move { shard.read_copy(key, Offset(2), 0).await.expect("readable") };
+    let read = async move { shard.read_for_replica(key, Offset(2), 0).await.expect("readable") };
     let batch = sim::joined(&cluster.universe.run_until(LATE, read).slices);
     assert!(batch.windows(9).any(|window| window == b"only copy"), "the follower discarded the record");
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use engine::base::NodeId;
 use engine::controller::{QuorumRecovery, plan_quorum_recovery};
 use engine::metadata::{Image, ReplicaKey, StoredMetadata};
-use engine::quorum::ELECTION_MAX;
+use engine::quorum::ELECTION_TIMEOUT_MAX;
 use sim::SimNode;
 use sim::node::{POOL_BYTES, setup};
 use sim::world::Running;
@@ -93,7 +93,7 @@ fn a_rolled_back_voter_does_not_elect_a_lagging_one() {
         let mut cluster = roll_back_half_of_a_majority(seed, false);
         let mut starting = begin_start(&cluster, &[0, 2]);
         // Long enough for an ordinary election.
-        cluster.universe.pass(ELECTION_MAX * 3 / 2);
+        cluster.universe.pass(ELECTION_TIMEOUT_MAX * 3 / 2);
         starting.extend(begin_start(&cluster, &[1]));
         finish_start(&mut cluster, starting);
         assert_same_metadata(&cluster);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use engine::base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, plant};
 use engine::controller::{IsrChange, isr_records};
 use engine::metadata::Image;
-use engine::replica::{Led, What};
+use engine::replica::{LeaderState, ReplicateResult};
 use wire::{ErrorCode, create_topics};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
@@ -141,13 +141,13 @@ fn a_response_from_before_a_reconnect_does_not_raise_the_high_watermark() {
     holds_only_without(Bug::AcceptStaleResponse, || {
         let (leader, follower, end, now) = (NodeId(1), NodeId(2), Offset(10), Instant(0));
         let followers = std::iter::once((follower, CoreId(0)));
-        let mut state = Led::new((leader, LeaderEpoch(1)), followers, (end, Offset::ZERO), end, now);
-        state.commit(&[leader, follower], 2, now);
-        let probe = state.next(follower).expect("the follower is probed");
-        state.sent(follower, &probe, end);
-        state.lost((follower, CoreId(0)));
-        state.told(follower, (probe.turn, What::Taken(end)), |_, _| None, Offset::ZERO, now);
-        state.rise().is_none()
+        let mut state = LeaderState::new((leader, LeaderEpoch(1)), followers, (end, Offset::ZERO), end, now);
+        state.set_isr(&[leader, follower], 2, now);
+        let probe = state.next_request(follower).expect("the follower is probed");
+        state.record_sent(follower, &probe, end);
+        state.reprobe((follower, CoreId(0)));
+        state.handle_response(follower, (probe.attempt, ReplicateResult::Appended(end)), |_, _| None, Offset::ZERO, now);
+        state.advance_high_watermark().is_none()
     });
 }
 
@@ -158,7 +158,7 @@ fn brokers_that_allocate_producer_ids_concurrently_get_different_ones() {
         cluster.universe.pass(SETTLED);
         let requests = voters(&cluster).map(|machine| {
             let core = cluster.nodes[machine].as_ref().expect("it runs").cores[0].clone();
-            cluster.universe.machine(machine).start(async move { core.producer_id().await.ok() })
+            cluster.universe.machine(machine).start(async move { core.allocate_producer_id().await.ok() })
         });
         let ids = requests.into_iter().filter_map(|request| cluster.universe.run_until(0, request.join()));
         ids.collect::<BTreeSet<_>>().len() == BROKERS

@@ -161,7 +161,7 @@ fn nobody_tends_the_replicas_of_a_topic_that_was_deleted() {
     assert!(cluster.produce("orders", "before").is_some());
     let leads = || {
         let nodes = cluster.nodes.iter().flatten();
-        nodes.flat_map(|node| node.cores.iter()).filter(|core| core.replicas.leads()).count()
+        nodes.flat_map(|node| node.cores.iter()).filter(|core| core.replicas.has_followers()).count()
     };
     assert_eq!(leads(), 3, "each broker leads one");
     cluster.delete(0, "orders");
@@ -178,7 +178,7 @@ fn followers_are_sent_records_from_where_they_lie() {
     }
     let cores = cluster.nodes.iter().flatten().flat_map(|node| node.cores.iter());
     let (lent, copied) =
-        cores.map(|core| core.replicas.packed()).fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
+        cores.map(|core| core.replicas.replicated_bytes()).fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
     // Of a batch that lies in two buffers one part may be short.
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::txn::Producer;
+use engine::txn::ProducerIdAndEpoch;
 use wire::{ApiKey, ErrorCode, Message, Reader, alter_partition_reassignments as reassign};
 use wire::{elect_leaders, find_coordinator, init_producer_id};
 
@@ -45,7 +45,7 @@ fn a_truncated_marker_is_not_reported_as_written() {
     cluster.universe.net().block(old, new, true);
     cluster.universe.net().block(new, old, true);
     let mut connection = cluster.connect(old);
-    connection.send(1, &markers(Producer { id: 7, epoch: 0 }, false, &["stalled", moved]));
+    connection.send(1, &markers(ProducerIdAndEpoch { id: 7, epoch: 0 }, false, &["stalled", moved]));
     cluster.universe.pass(Duration::from_millis(100));
     elect_first(&cluster, moved, [new, old, controller]);
     assert_eq!(cluster.send(moved, 0, "replaces the marker", 30_000), Some((ErrorCode::None, 0)));
@@ -82,9 +82,9 @@ fn a_verification_covers_only_its_own_producer() {
         let body = cluster.ask(coordinator, async move |connection| connection.call(4, &request).await);
         let body = body.expect("a response");
         let response = init_producer_id::Response::decode(4, &mut Reader::new(&body)).expect("it parses");
-        Producer { id: response.producer_id, epoch: response.producer_epoch }
+        ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch }
     });
-    let unknown = Producer { id: current.id + 1, ..current };
+    let unknown = ProducerIdAndEpoch { id: current.id + 1, ..current };
     let batches = [fenced, unknown, current].map(|producer| transactional(producer, "key"));
     assert_eq!(
         send(&cluster, "orders", 12, batches.into()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::base::{PartitionKey, ProducerEpoch, ProducerId};
 use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker, HEADER_BYTES, Records as Walk};
 use engine::shard::Shard;
-use engine::txn::Producer;
+use engine::txn::ProducerIdAndEpoch;
 use sim::{SimDisk, joined};
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{ErrorCode, List, Message, Reader, Records, produce, write_txn_markers};
@@ -33,7 +33,7 @@ pub(crate) fn create(
 }
 
 /// A producer's first batch in its epoch, with one record.
-pub(crate) fn transactional(producer: Producer, key: &str) -> Vec<u8> {
+pub(crate) fn transactional(producer: ProducerIdAndEpoch, key: &str) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(ProducerId(producer.id), ProducerEpoch(producer.epoch), 0);
     builder.set_transactional(true);
@@ -71,7 +71,7 @@ pub(crate) fn send(
 
 /// A WriteTxnMarkers request.
 pub(crate) fn markers(
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     committed: bool,
     topics: &[&'static str],
 ) -> write_txn_markers::Request<'static> {
@@ -95,7 +95,7 @@ pub(crate) fn marker_errors(body: &[u8]) -> Vec<ErrorCode> {
 pub(crate) fn replica(cluster: &Cluster, machine: usize, name: &str) -> (Shard<SimDisk>, PartitionKey) {
     let cores = &cluster.nodes[machine].as_ref().expect("it runs").cores;
     let key = PartitionKey { topic: cores[0].catalog().image().topic(name).expect("it exists").id, index: 0 };
-    let core = cores.iter().find(|core| core.shard.replica_ends(key).is_some()).expect("a replica");
+    let core = cores.iter().find(|core| core.shard.replica_offsets(key).is_some()).expect("a replica");
     (core.shard.clone(), key)
 }
 

@@ -20,7 +20,7 @@ async fn open(world: &World, segment_bytes: usize, journal_bytes: usize) -> Shar
     let settings = TopicSettings { segment_bytes: segment_bytes as u32, ..TopicSettings::default() };
     let journals = ShardSettings { journal_files: 3, ..journals(journal_bytes as u64) };
     let (shard, report) = storage::open(world, POOL, &hosted(PARTITIONS, &settings), journals).await;
-    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0), "no damage: {report:?}");
+    assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0), "no damage: {report:?}");
     world.run_clock(&shard, Duration::from_millis(20));
     shard
 }

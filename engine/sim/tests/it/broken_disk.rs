@@ -49,7 +49,11 @@ fn after_crash(world: &World) -> Vec<Vec<u8>> {
     world.faults(|f| f.eio_at.clear());
     world.run(|w| async move {
         let (shard, report) = open(&w).await;
-        assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0), "no damage: {report:?}");
+        assert_eq!(
+            (report.frames_corrupt, report.partitions_quarantined.len()),
+            (0, 0),
+            "no damage: {report:?}"
+        );
         let mut all = Vec::new();
         for index in 0..PARTITIONS {
             all.push(fills(&shard, key(index)).await);
@@ -128,7 +132,7 @@ async fn produce_while_it_takes(world: &World, shard: &Shard<SimDisk>, index: i3
                 continue;
             }
             Ok(_) => return acknowledged,
-            Err(AppendError::NoRoom | AppendError::Offline) => refused += 1,
+            Err(AppendError::Backpressure | AppendError::Offline) => refused += 1,
             Err(error) => panic!("{error}"),
         }
         world.sleep(Duration::from_millis(100)).await;
@@ -225,7 +229,7 @@ fn a_core_whose_journal_is_kept_for_one_broken_file_says_so_and_comes_back() {
             match shard.append(w.now(), key(0), &batch(number)) {
                 Ok(appended) if shard.until_durable(appended.ticket).await.is_ok() => number += 1,
                 Ok(_) | Err(AppendError::Offline) => break,
-                Err(AppendError::NoRoom) => shard.room().await,
+                Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                 Err(error) => panic!("{error}"),
             }
             waited += 1;
@@ -356,7 +360,7 @@ fn a_core_without_a_checkpoint_is_refused_and_with_one_of_two_it_loses_nothing_i
             });
             match one {
                 Ok((report, records)) => {
-                    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0));
+                    assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0));
                     assert_eq!(records, batches, "{slot} of {batches}");
                     whole += 1;
                 }
@@ -379,7 +383,7 @@ fn files_of_a_later_format_are_refused_by_name() {
             bytes[at] = version;
             used && name.starts_with(file)
         });
-        let Err(RecoveryError::Newer(name)) = refused else { panic!("{refused:?}") };
+        let Err(RecoveryError::NewerFormat(name)) = refused else { panic!("{refused:?}") };
         assert!(name.base().starts_with(file), "{name}");
     }
 }

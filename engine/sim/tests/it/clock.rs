@@ -45,8 +45,8 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) {
 /// Rounds of retention, far enough apart for what one asks the next for; the log's start after them.
 async fn retain(world: &World, shard: &Shard<SimDisk>) -> Offset {
     for _ in 0..8 {
-        shard.remember_time(world.now()).await.expect("a disk that works");
-        shard.housekeep(world.now()).await;
+        shard.save_time_if_due(world.now()).await.expect("a disk that works");
+        shard.apply_retention(world.now()).await;
         world.sleep(Duration::from_secs(1)).await;
     }
     shard.bounds(key(0)).expect("hosted").log_start
@@ -92,7 +92,7 @@ fn time_goes_on_under_a_jump_and_after_a_steady_day_it_is_believed() {
         retain(&inner, &shard).await;
         assert!(!is_held(&inner, &shard));
         let now = inner.now();
-        assert_eq!(shard.believed_time(now), now.wall);
+        assert_eq!(shard.trusted_time(now), now.wall);
     });
 }
 

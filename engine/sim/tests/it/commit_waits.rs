@@ -13,16 +13,16 @@ use crate::storage::{batch, hosted, journals, key, open, produce};
 #[test]
 fn a_wait_for_the_high_watermark_fails_once_the_leadership_has_ended() {
     let cases = [
-        (Role::Leads, 5, true),
-        (Role::Follows, 5, false),
-        (Role::Follows, 6, false),
-        (Role::Leads, 7, false),
+        (Role::Leader, 5, true),
+        (Role::Follower, 5, false),
+        (Role::Follower, 6, false),
+        (Role::Leader, 7, false),
     ];
     for (role, epoch, is_committed) in cases {
         World::new(1).run(async move |w| {
             let (shard, _) =
                 open(&w, 8 << 20, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
-            shard.set_role(key(0), Role::Leads, LeaderEpoch(5));
+            shard.set_role(key(0), Role::Leader, LeaderEpoch(5));
             produce(&w, &shard, key(0), &batch(1, 50)).await;
             let waits = join(
                 shard.until_committed(key(0), LeaderEpoch(5), Offset(1)),

@@ -12,7 +12,7 @@ use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::io::{Disk, DiskOp, FileName};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records, crc_matches, payload};
-use engine::shard::{DeleteRecords, Load, Shard};
+use engine::shard::{DeleteRecords, LogLoader, Shard};
 use sim::joined;
 use sim::{SimDisk, World};
 
@@ -43,7 +43,7 @@ fn hosted(settings: &TopicSettings) -> HostedPartition {
 /// A shard with its jobs, over what the disk holds. It compacts once it is told to.
 async fn open(world: &World, topic: &TopicSettings) -> Shard<SimDisk> {
     let (shard, report) = storage::open(world, 8 * MIB, &[hosted(topic)], journals(MIB as u64)).await;
-    assert_eq!(report.partitions_damaged, []);
+    assert_eq!(report.partitions_quarantined, []);
     cleaner(&shard, false);
     world.run_cleaner(&shard);
     world.run_clock(&shard, Duration::from_millis(5));
@@ -473,7 +473,7 @@ fn deleted_records_and_retention_go_on_beside_it() {
         let want = DeleteRecords { key: key(0), before: Some(Offset(40)) };
         assert_eq!(shard.delete_records(&[want]).await, [Ok(Offset(40))]);
         until_compacted(&inner, &shard).await;
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         let bounds = shard.bounds(key(0)).expect("hosted");
         assert_eq!(bounds.log_start, Offset(40));
         let kept: Told = told.range(40..).map(|(o, v)| (*o, v.clone())).collect();
@@ -481,8 +481,8 @@ fn deleted_records_and_retention_go_on_beside_it() {
         let old = TopicSettings { retention_ms: Some(1), ..topic.clone() };
         shard.update(key(0), old);
         inner.sleep(Duration::from_secs(1)).await;
-        shard.housekeep(inner.now()).await;
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         let bounds = shard.bounds(key(0)).expect("hosted");
         assert_eq!(bounds.log_start, bounds.high_watermark, "all of it was older than a millisecond");
         let compacted = TopicSettings { cleanup: Cleanup::Compact, ..topic };
@@ -536,7 +536,7 @@ fn what_was_deleted_does_not_come_back_with_a_load_that_compaction_overtakes() {
         roll(100).await;
         append(0, None).await;
         roll(2).await;
-        let (mut load, mut is_there, mut reads) = (Load::new(key(0)), Vec::new(), 0);
+        let (mut load, mut is_there, mut reads) = (LogLoader::new(key(0)), Vec::new(), 0);
         while let Some(bytes) = load.next(&shard).await.expect("readable") {
             let mut rest = &bytes[..];
             while let Some(header) = BatchHeader::peek(rest) {

@@ -195,7 +195,7 @@ fn a_log_is_cut_while_it_is_compacted() {
         world.sleep(LOOK).await;
         assert!(moved(&shard) > 0 && shard.stats().compactions == 0, "a round is under way");
         let (to, cutting) = (Offset(RECORDS - BATCH_RECORDS), shard.clone());
-        world.spawn(async move { cutting.cut(key(0), to, LeaderEpoch(1)).await.expect("it is cut") });
+        world.spawn(async move { cutting.truncate(key(0), to, LeaderEpoch(1)).await.expect("it is cut") });
         world.sleep(Duration::from_secs(1)).await;
         assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, to);
         world.sleep(Duration::from_secs(60)).await;

@@ -8,7 +8,7 @@ use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, WallMs};
 use engine::config::TopicSettings;
 use engine::partition::Role;
 use engine::record::{BatchBuilder, Codec, EndMarker};
-use engine::shard::{CopyError, Purpose, Shard};
+use engine::shard::{AppendPurpose, SegmentCopyError, Shard};
 use sim::faults::{CutAt, Side};
 use sim::{SimDisk, World};
 
@@ -41,30 +41,34 @@ async fn follower(world: &World) -> Shard<SimDisk> {
     let settings =
         TopicSettings { index_interval_bytes: 100, retention_ms: None, ..TopicSettings::default() };
     let (shard, report) = open(world, POOL, &hosted(1, &settings), journals(1 << 20)).await;
-    assert!(report.partitions_damaged.is_empty());
+    assert!(report.partitions_quarantined.is_empty());
     world.run_clock(&shard, Duration::from_millis(50));
-    shard.set_role(key(0), Role::Follows, EPOCH);
+    shard.set_role(key(0), Role::Follower, EPOCH);
     shard
 }
 
 fn end(shard: &Shard<SimDisk>) -> i64 {
-    shard.replica_ends(key(0)).expect("hosted").durable.0
+    shard.replica_offsets(key(0)).expect("hosted").durable.0
 }
 
 async fn journal(world: &World, shard: &Shard<SimDisk>, to: i64) {
     for offset in end(shard)..to {
         let (place, batch) = ((key(0), EPOCH, Offset(offset)), batch(offset));
-        let appended =
-            shard.copy_batch(|| world.now(), place, Purpose::Produce, &batch).await.expect("taken");
+        let appended = shard
+            .append_replicated_batch(|| world.now(), place, AppendPurpose::Produce, &batch)
+            .await
+            .expect("taken");
         shard.until_durable(appended.ticket).await.expect("online");
     }
 }
 
 /// From where the log ends up to `to`; `adopted` is where it ends meanwhile.
-async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<(), CopyError> {
+async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<(), SegmentCopyError> {
     for offset in end(shard)..to {
         let until = Offset((offset / SEGMENT + 1) * SEGMENT);
-        shard.copy_closed((key(0), EPOCH, Offset(offset)), until, Purpose::Produce, &batch(offset)).await?;
+        shard
+            .copy_closed((key(0), EPOCH, Offset(offset)), until, AppendPurpose::Produce, &batch(offset))
+            .await?;
         adopted.set(end(shard));
     }
     Ok(())
@@ -73,7 +77,7 @@ async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<()
 /// It is the leader's log as far as it goes: bytes, times, epochs, what was aborted, and who may write next.
 async fn check(world: &World, shard: &Shard<SimDisk>) {
     let end = end(shard);
-    shard.set_role(key(0), Role::Alone, LeaderEpoch(3));
+    shard.set_role(key(0), Role::SoleReplica, LeaderEpoch(3));
     let (mut read, mut aborted, mut next) = (Vec::new(), Vec::new(), Offset(0));
     while next.0 < end / 10 * 10 {
         let fetched = shard.read_committed(key(0), next, 30_000, true).await.expect("readable");
@@ -144,7 +148,7 @@ fn a_power_cut_at_any_step_leaves_whole_segments_and_the_rest_comes_again() {
                 copy(&shard, SEGMENT, &adopted).await.expect("taken");
             }
             journal(&w, &shard, SEGMENT + 25).await;
-            shard.housekeep(w.now()).await;
+            shard.apply_retention(w.now()).await;
             assert!(!has_copied_files(&w), "step {step}");
             shard.close(w.now()).await.expect("closed");
             found
@@ -195,11 +199,11 @@ fn another_leader_voids_what_was_not_adopted() {
         journal(&w, &shard, HAD).await;
         copy(&shard, 150, &Cell::default()).await.expect("taken");
         assert_eq!(shard.copied_end(key(0), EPOCH), Some(Offset(150)));
-        shard.set_role(key(0), Role::Follows, LeaderEpoch(3));
+        shard.set_role(key(0), Role::Follower, LeaderEpoch(3));
         assert!(!shard.is_copying(key(0)));
         shard.adopt_copied(key(0)).await.expect("there is nothing");
         copy(&shard, 150, &Cell::default()).await.expect_err("that leader leads no more");
-        shard.housekeep(w.now()).await;
+        shard.apply_retention(w.now()).await;
         assert_eq!((end(&shard), has_copied_files(&w)), (HAD, false));
         check(&w, &shard).await;
     });

@@ -8,7 +8,9 @@ use engine::io::FileName;
 use engine::log::producers::ProducerError;
 use engine::partition::Role;
 use engine::record::{BatchBuilder, BatchHeader, Codec, gap_batch};
-use engine::shard::{AppendError, CutError, DamagedPart, FetchError, Isolation, Place, Purpose, Shard};
+use engine::shard::{
+    AppendError, AppendPurpose, FetchError, Isolation, KnownCorruption, PeekPosition, Shard, TruncateError,
+};
 use sim::joined;
 use sim::{Harm, SimDisk, World};
 
@@ -99,7 +101,7 @@ fn a_log_goes_on_from_where_it_was_cut() {
             world.run(|w| async move {
                 let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
                 let to = Offset(cut * RECORDS);
-                shard.cut(key(0), to, LeaderEpoch(1)).await.expect("it is cut");
+                shard.truncate(key(0), to, LeaderEpoch(1)).await.expect("it is cut");
                 fill(&w, &shard, cut..end, 1).await;
                 if more > 0 {
                     check(&shard, cut, end).await;
@@ -149,7 +151,7 @@ fn a_producer_is_known_however_many_of_its_batches_are_cut() {
         World::new(cut as u64).run(|w| async move {
             let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
             fill(&w, &shard, 0..BATCHES, 0).await;
-            shard.cut(key(0), Offset(cut * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
+            shard.truncate(key(0), Offset(cut * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
             knows_the_producer_before(&w, &shard, cut);
         });
     }
@@ -164,7 +166,7 @@ fn a_cut_does_without_an_index_that_cannot_be_read() {
         let index = FileName::partition_dir(key(0)).join("00000000000000000000.timeindex");
         w.faults(|faults| drop(faults.bad_blocks.insert(index, [0].into())));
         // The last batch that stays is one of those that are behind in time.
-        shard.cut(key(0), Offset(48 * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
+        shard.truncate(key(0), Offset(48 * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
         let found = shard.max_timestamp(key(0)).await.expect("readable");
         assert_eq!(found.map(|found| found.timestamp), Some(time(46)));
     });
@@ -190,14 +192,14 @@ fn a_fetch_overtaken_by_truncation_restarts_with_the_new_high_watermark() {
         w.faults(|f| f.reads_late = Duration::ZERO);
 
         // The old high watermark is 1, and the first new batch holds offsets 0 to 2.
-        shard.cut(key(0), Offset(0), LeaderEpoch(1)).await.expect("truncated");
+        shard.truncate(key(0), Offset(0), LeaderEpoch(1)).await.expect("truncated");
         fill(&w, &shard, 0..20, 1).await;
         assert_eq!(shard.checkpoint_both().await, Ok(true));
         assert!(!fetch.is_ready(), "the fetch must still be waiting for the disk");
 
         let fetched = fetch.join().await.expect("the new batch is readable");
         assert_eq!((fetched.next, fetched.bounds.high_watermark), (Offset(RECORDS), Offset(20 * RECORDS)));
-        assert_eq!(shard.damages(), []);
+        assert_eq!(shard.known_corruptions(), []);
     });
 }
 
@@ -208,19 +210,19 @@ fn who_stands_behind_a_cut_is_told() {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..20, 0).await;
         shard.take_changes(|_, _| {});
-        shard.cut(key(0), Offset(30), LeaderEpoch(1)).await.expect("it is cut");
+        shard.truncate(key(0), Offset(30), LeaderEpoch(1)).await.expect("it is cut");
         let mut told = Vec::new();
         shard.take_changes(|key, high_watermark| told.push((key, high_watermark)));
         assert_eq!(told, [(key(0), Some(Offset(30)))]);
         let read = shard.read(key(0), Offset(45), 1_000, true).await;
         assert!(matches!(read, Err(FetchError::OutOfRange(_))), "{:?}", read.err());
-        let place = Place {
+        let place = PeekPosition {
             key: key(0),
             from: Offset(45),
             last_epoch: LeaderEpoch(0),
             isolation: Isolation::default(),
         };
-        let diverging = shard.glance(place).expect("hosted").diverging.expect("the logs part");
+        let diverging = shard.peek(place).expect("hosted").diverging.expect("the logs part");
         assert_eq!((diverging.epoch, diverging.end), (LeaderEpoch(0), Offset(30)));
     });
 }
@@ -233,20 +235,20 @@ fn a_new_leader_tells_nobody_that_records_are_gone_which_an_earlier_one_has_show
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..20, 0).await;
         // It starts, and no follower has said how far it is.
-        shard.hide(key(0));
-        shard.set_role(key(0), Role::Leads, LeaderEpoch(1));
+        shard.reset_high_watermark(key(0));
+        shard.set_role(key(0), Role::Leader, LeaderEpoch(1));
         assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(0));
         for epoch in [0, 1] {
             let told = shard.epoch_end(key(0), LeaderEpoch(epoch)).expect("hosted").expect("known");
             assert_eq!((told.epoch, told.end), (LeaderEpoch(epoch), Offset(60)));
         }
-        let place = Place {
+        let place = PeekPosition {
             key: key(0),
             from: Offset(60),
             last_epoch: LeaderEpoch(0),
             isolation: Isolation::default(),
         };
-        assert_eq!(shard.glance(place).expect("hosted").diverging, None);
+        assert_eq!(shard.peek(place).expect("hosted").diverging, None);
     });
 }
 
@@ -256,14 +258,17 @@ fn a_cut_that_cannot_be_made_changes_nothing() {
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..20, 0).await;
-        let cut = async |to, epoch| shard.cut(key(0), Offset(to), LeaderEpoch(epoch)).await;
-        assert_eq!(cut(31, 0).await, Err(CutError::NoBoundary(Offset(31))));
+        let cut = async |to, epoch| shard.truncate(key(0), Offset(to), LeaderEpoch(epoch)).await;
+        assert_eq!(cut(31, 0).await, Err(TruncateError::NotBatchBoundary(Offset(31))));
         let (log_start, log_end) = (Offset(0), Offset(60));
-        assert_eq!(cut(61, 0).await, Err(CutError::OutOfRange { asked: Offset(61), log_start, log_end }));
+        assert_eq!(
+            cut(61, 0).await,
+            Err(TruncateError::OutOfRange { asked: Offset(61), log_start, log_end })
+        );
         assert_eq!(cut(60, 3).await, Ok(()), "it ends there");
         let (asked, current) = (LeaderEpoch(2), LeaderEpoch(3));
-        assert_eq!(cut(30, 2).await, Err(CutError::StaleEpoch { asked, current }));
-        assert_eq!(shard.cut(key(1), Offset(0), asked).await, Err(CutError::UnknownPartition));
+        assert_eq!(cut(30, 2).await, Err(TruncateError::StaleEpoch { asked, current }));
+        assert_eq!(shard.truncate(key(1), Offset(0), asked).await, Err(TruncateError::UnknownPartition));
         assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(60));
     });
 }
@@ -287,14 +292,14 @@ fn a_log_is_cut_where_damage_begins() {
         let first = loop {
             // Readers find it.
             drop(shard.read(key(0), Offset(next), 60_000, true).await);
-            if let [DamagedPart::Range(_, range)] = shard.damages()[..] {
+            if let [KnownCorruption::Range(_, range)] = shard.known_corruptions()[..] {
                 break range.first;
             }
             next += RECORDS;
             assert!(next < 40 * RECORDS, "nobody finds the damage");
         };
         let cut = first.0 / RECORDS;
-        shard.cut(key(0), first, LeaderEpoch(1)).await.expect("it is cut");
+        shard.truncate(key(0), first, LeaderEpoch(1)).await.expect("it is cut");
         fill(&w, &shard, cut..cut + 20, 1).await;
         check(&shard, cut, cut + 20).await;
         (cut, cut + 20)
@@ -324,7 +329,7 @@ fn only_a_directory_with_a_log_that_was_cut_is_refused_by_earlier_releases() {
     world.kill();
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
-        shard.cut(key(0), Offset(30), LeaderEpoch(1)).await.expect("it is cut");
+        shard.truncate(key(0), Offset(30), LeaderEpoch(1)).await.expect("it is cut");
     });
     assert!(magics(&world).iter().any(|magic| magic == b"RLJRNL02"));
 }
@@ -334,13 +339,18 @@ fn a_follower_takes_nothing_of_a_leader_once_it_knows_a_later_one() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
-        shard.set_role(key(0), Role::Follows, LeaderEpoch(2));
+        shard.set_role(key(0), Role::Follower, LeaderEpoch(2));
         let copy = async |number: i64, epoch| {
             let mut batch = batch(number, 0);
             let header = BatchHeader::peek_mut(&mut batch).expect("a batch");
             header.stamp(Offset(number * RECORDS), LeaderEpoch(epoch));
             shard
-                .copy_batch(|| w.now(), (key(0), LeaderEpoch(epoch), Offset(0)), Purpose::Produce, &batch)
+                .append_replicated_batch(
+                    || w.now(),
+                    (key(0), LeaderEpoch(epoch), Offset(0)),
+                    AppendPurpose::Produce,
+                    &batch,
+                )
                 .await
                 .map(|appended| appended.end)
         };
@@ -355,16 +365,19 @@ fn a_follower_takes_no_batch_that_lies_absurdly_far_ahead_or_ends_before_it_begi
     let w = world.clone();
     world.run_until(async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
-        shard.set_role(key(0), Role::Follows, LeaderEpoch(2));
+        shard.set_role(key(0), Role::Follower, LeaderEpoch(2));
         let copy = async |first: i64, records: i64| {
             let mut batch = gap_batch(Offset(0), Offset(records), LeaderEpoch(2));
             BatchHeader::peek_mut(&mut batch).expect("a batch").stamp(Offset(first), LeaderEpoch(2));
             let place = (key(0), LeaderEpoch(2), Offset(0));
-            shard.copy_batch(|| w.now(), place, Purpose::Produce, &batch).await.map(|appended| appended.end)
+            shard
+                .append_replicated_batch(|| w.now(), place, AppendPurpose::Produce, &batch)
+                .await
+                .map(|appended| appended.end)
         };
-        assert_eq!(copy(i64::MAX / 4, 1).await, Err(AppendError::NotNext));
-        assert_eq!(copy(0, -5).await, Err(AppendError::NotNext));
-        assert_eq!(shard.replica_ends(key(0)).map(|ends| ends.log_end), Some(Offset(0)));
+        assert_eq!(copy(i64::MAX / 4, 1).await, Err(AppendError::NonContiguous));
+        assert_eq!(copy(0, -5).await, Err(AppendError::NonContiguous));
+        assert_eq!(shard.replica_offsets(key(0)).map(|ends| ends.log_end), Some(Offset(0)));
         assert_eq!(copy(1 << 33, 1).await, Ok(Offset((1 << 33) + 1)), "compaction leaves such gaps");
     });
 }
@@ -379,25 +392,28 @@ fn logs_with_epochs_that_the_other_never_saw_meet_where_they_part() {
         let (leader, follower) = (key(0), key(1));
         // Each batch has an epoch, and is three records.
         for (of, epochs) in [(leader, vec![0, 0, 0, 0, 2]), (follower, vec![0, 0, 1, 1])] {
-            shard.set_role(of, Role::Follows, LeaderEpoch(2));
+            shard.set_role(of, Role::Follower, LeaderEpoch(2));
             for (number, epoch) in (0..).zip(epochs) {
                 let mut batch = batch(number, epoch as u8);
                 let header = BatchHeader::peek_mut(&mut batch).expect("a batch");
                 header.stamp(Offset(number * RECORDS), LeaderEpoch(epoch));
                 let place = (of, LeaderEpoch(2), Offset(0));
-                shard.copy_batch(|| w.now(), place, Purpose::Produce, &batch).await.expect("it follows");
+                shard
+                    .append_replicated_batch(|| w.now(), place, AppendPurpose::Produce, &batch)
+                    .await
+                    .expect("it follows");
             }
         }
         let mut rounds = 0;
         let met = loop {
-            let ends = shard.replica_ends(follower).expect("hosted");
+            let ends = shard.replica_offsets(follower).expect("hosted");
             let to = shard.common_end(leader, ends.last_epoch, ends.log_end).expect("hosted");
             let before = shard.epoch_before(leader, to);
             if (to, before) == (ends.log_end, ends.last_epoch) {
                 break to;
             }
-            let end = shard.agreed_end(follower, before, to);
-            shard.cut_near(follower, end, LeaderEpoch(2)).await.expect("it is cut");
+            let end = shard.follower_truncation_offset(follower, before, to);
+            shard.truncate_to_batch_boundary(follower, end, LeaderEpoch(2)).await.expect("it is cut");
             rounds += 1;
             assert!(rounds < 5, "{ends:?}");
         };
@@ -413,14 +429,14 @@ fn what_a_leader_wants_cut_stays_once_a_later_one_counts_on_it() {
         world.run_until(async move {
             let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
             fill(&w, &shard, 0..40, 0).await;
-            shard.set_role(key(0), Role::Follows, LeaderEpoch(1));
+            shard.set_role(key(0), Role::Follower, LeaderEpoch(1));
             let here = shard.clone();
-            let cut = w.start(async move { here.cut(key(0), Offset(30), LeaderEpoch(1)).await });
+            let cut = w.start(async move { here.truncate(key(0), Offset(30), LeaderEpoch(1)).await });
             w.sleep(Duration::from_micros(pause_us)).await;
-            shard.set_role(key(0), Role::Follows, LeaderEpoch(2));
-            let counted = shard.replica_ends(key(0)).expect("hosted").log_end;
+            shard.set_role(key(0), Role::Follower, LeaderEpoch(2));
+            let counted = shard.replica_offsets(key(0)).expect("hosted").log_end;
             let _ = cut.join().await;
-            let end = shard.replica_ends(key(0)).expect("hosted").log_end;
+            let end = shard.replica_offsets(key(0)).expect("hosted").log_end;
             assert_eq!(end, counted, "after {pause_us} µs");
         });
     }

@@ -153,7 +153,7 @@ fn whole_segments_below_the_log_start_leave_the_disk_and_a_clean_stop_keeps_it()
         assert_eq!(delete(&shard, 0, Some(10)).await, Ok(Offset(10)));
         // What is only in the journal is brought to its segments first, a step a round.
         for _ in 0..12 {
-            shard.housekeep(inner.now()).await;
+            shard.apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(1)).await;
         }
         let kept = shard.log_bytes(key(0)).expect("hosted");
@@ -206,8 +206,8 @@ fn a_log_start_above_records_that_were_damaged_fences_its_partition() {
         let disk = inner.disk(8 * MIB);
         assert_eq!(damage(&disk, b"these records will be lost").await, 1);
         let recovered = recover(&disk, &hosted(2), 1, inner.now()).await.expect("recovery");
-        assert_eq!(recovered.report.frames_damaged, 1);
-        assert_eq!(recovered.report.partitions_damaged, [key(0)], "its offset 0 must not be given again");
+        assert_eq!(recovered.report.frames_corrupt, 1);
+        assert_eq!(recovered.report.partitions_quarantined, [key(0)], "its offset 0 must not be given again");
     });
 }
 
@@ -229,13 +229,13 @@ fn the_log_start_of_a_fenced_partition_does_not_go_back() {
         let disk = inner.disk(8 * MIB);
         assert_eq!(damage(&disk, b"these records will be lost").await, 1);
         let shard = open(&inner, 2).await;
-        assert_eq!(shard.stats().partitions_fenced, 1);
+        assert_eq!(shard.stats().partitions_quarantined, 1);
         assert_eq!(delete(&shard, 0, Some(3)).await, Ok(Offset(3)));
     });
     world.crash();
     world.run(|inner| async move {
         let shard = open(&inner, 2).await;
-        assert_eq!((shard.stats().partitions_fenced, log_start(&shard, 0)), (1, Offset(3)));
+        assert_eq!((shard.stats().partitions_quarantined, log_start(&shard, 0)), (1, Offset(3)));
     });
 }
 

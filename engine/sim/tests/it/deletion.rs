@@ -56,7 +56,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) {
 async fn delete_all(world: &World, shard: &Shard<SimDisk>) {
     shard.update(key(0), TopicSettings { retention_bytes: Some(0), ..settings() });
     for _ in 0..10 {
-        shard.housekeep(world.now()).await;
+        shard.apply_retention(world.now()).await;
         world.sleep(Duration::from_millis(200)).await;
     }
 }
@@ -131,7 +131,7 @@ fn the_next_start_goes_on_after_a_power_cut() {
             // Names that the cut brought back below the log's start are swept by retention.
             for _ in 0..100 {
                 shard.tick(inner.now());
-                shard.housekeep(inner.now()).await;
+                shard.apply_retention(inner.now()).await;
                 inner.sleep(TICK).await;
             }
             assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0), "seed {seed}");
@@ -147,7 +147,7 @@ fn a_disk_that_is_nearly_full_gets_all_of_it_at_once() {
         fill(&inner, &shard).await;
         let used = inner.used();
         inner.faults(|f| f.capacity = Some(used + 4 * MIB));
-        shard.look_at_space(inner.now()).await.expect("a disk that works");
+        shard.poll_disk_space(inner.now()).await.expect("a disk that works");
         delete_all(&inner, &shard).await;
         assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0));
         assert!(inner.used() < used - 6 * SEGMENT);

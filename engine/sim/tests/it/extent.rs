@@ -145,7 +145,7 @@ fn cut_after_the_acknowledgement(lie: Option<Lie>) -> (u64, u64) {
             let (shard, report) = open(&world2, &hosted).await;
             (read_all(&shard, 0).await, report)
         });
-        assert_eq!(report.frames_damaged, 0, "seed {seed}");
+        assert_eq!(report.frames_corrupt, 0, "seed {seed}");
         lost += u64::from(found != bare(&given));
         extents += report.extents;
     }
@@ -165,7 +165,7 @@ fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
         let given = world.run_until(async move {
             let settings = ShardSettings {
                 extent_bytes_min: usize::MAX,
-                extent_bytes_min_used: 2 * BLOCK,
+                extent_bytes_min_reused: 2 * BLOCK,
                 ..storage::journals(1 << 20)
             };
             let (shard, _) = storage::open(&inner, POOL, &parts, settings).await;
@@ -175,7 +175,7 @@ fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
                 produce(&inner, &shard, 0, &batch(given.len() as u64, VALUE_BYTES)).await;
                 given.push(());
                 shard.tick(inner.now());
-                shard.housekeep(inner.now()).await;
+                shard.apply_retention(inner.now()).await;
                 assert!(given.len() < 500, "no batch replaced old blocks");
             }
             inner.faults(|f| f.lie = Some(Lie::SegmentFlush));
@@ -266,7 +266,7 @@ fn an_extent_cut_on_its_way_is_whole_or_ends_its_own_partition_only() {
             (found, read_all(&shard, 1).await, report)
         });
         assert!(
-            report.partitions_damaged.is_empty() && report.frames_damaged == 0,
+            report.partitions_quarantined.is_empty() && report.frames_corrupt == 0,
             "seed {seed}: {report:?}"
         );
         let (before, all) = (bare(&given), bare(&[given.clone(), late.to_vec()].concat()));

@@ -37,7 +37,7 @@ async fn recovered_on(world: &World, segment_bytes: u32, core: CoreId) -> Result
 /// As `open`, with the partition on the last of as many cores as that needs.
 async fn open_on(world: &World, segment_bytes: u32, core: CoreId) -> Shard<SimDisk> {
     let mut recovered = recovered_on(world, segment_bytes, core).await.expect("recovery");
-    assert_eq!(recovered.report.frames_damaged, 0, "a failed write is no damage");
+    assert_eq!(recovered.report.frames_corrupt, 0, "a failed write is no damage");
     let bytes = MIB as u64;
     let settings =
         ShardSettings { journal_bytes: bytes, journal_bytes_first: bytes, ..ShardSettings::default() };
@@ -177,7 +177,7 @@ fn records_behind_a_log_that_age_took_whole_are_found_after_a_restart() {
         shard.close(inner.now()).await.expect("closed");
         let shard = open(&inner, 20_000).await;
         inner.skip(Duration::from_millis(2 * HOUR_MS));
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         assert_eq!(shard.bounds(key(0)).expect("hosted").log_start, Offset(1), "age took it");
     });
     world.crash();
@@ -253,7 +253,7 @@ fn after_deleted_segments(seed: u64) -> World {
         let shard = open(&inner, 20_000).await;
         let want = DeleteRecords { key: key(0), before: Some(Offset(4)) };
         shard.delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         assert!(shard.stats().segments_dropped > 0);
     });
     world.crash();
@@ -288,13 +288,13 @@ fn a_scrub_takes_no_segment_below_the_log_start_for_damage() {
     let world = after_deleted_segments(1);
     let (report, damages) = world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
-        shard.set_scrub(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
+        shard.set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
         inner.run_clock(&shard, Duration::from_millis(20));
         inner.sleep(Duration::from_secs(2)).await;
-        (shard.scrub_report(), shard.damages())
+        (shard.scrub_report(), shard.known_corruptions())
     });
-    assert!(report.pass == 1 && !report.under_way && report.checked > 0, "{report:?}");
-    assert_eq!((report.damaged, damages), (0, Vec::new()));
+    assert!(report.pass == 1 && !report.in_progress && report.checked > 0, "{report:?}");
+    assert_eq!((report.corrupt_ranges, damages), (0, Vec::new()));
 }
 
 /// What a relaxed topic wrote is acknowledged before any flush. Then a flush fails and the journal moves: its new
@@ -341,8 +341,8 @@ fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
         let recovered = world.run_until(async move {
             recover(&inner.disk(8 * MIB), &after, 1, inner.now()).await.expect("recovery")
         });
-        assert_eq!(recovered.report.frames_damaged, 0, "seed {seed}: nothing was damaged");
-        assert_eq!(recovered.report.partitions_damaged, [], "seed {seed}");
+        assert_eq!(recovered.report.frames_corrupt, 0, "seed {seed}: nothing was damaged");
+        assert_eq!(recovered.report.partitions_quarantined, [], "seed {seed}");
         assert_eq!(recovered.end_of(key(0)), Some(Offset(1)), "seed {seed}");
     }
 }
@@ -441,7 +441,7 @@ fn a_journal_that_is_kept_for_its_damage_stays_and_every_start_tells_of_it() {
                 HostedPartition { key: key(0), core: CoreId(0), leader_epoch: LeaderEpoch(0), settings };
             recover(&inner.disk(8 * MIB), &[hosted], 1, inner.now()).await.expect("recovery").report
         });
-        told.push((report.frames_damaged, report.journals_kept));
+        told.push((report.frames_corrupt, report.journals_set_aside));
         world.crash();
     }
     assert_eq!(told, [(1, 0), (0, 1), (0, 1)]);

@@ -81,8 +81,8 @@ fn a_frame_of_another_cores_journal_does_not_pass_for_one_of_this() {
             let world = after_frames(page as u64, FRAMES);
             stray(&world, from, to, page);
             let recovered = recovered(&world, CORES).expect("recovery");
-            assert_eq!(recovered.report.frames_damaged, 1, "page {page} of {from}");
-            assert_eq!(recovered.report.partitions_damaged, [partition(to)], "page {page} of {from}");
+            assert_eq!(recovered.report.frames_corrupt, 1, "page {page} of {from}");
+            assert_eq!(recovered.report.partitions_quarantined, [partition(to)], "page {page} of {from}");
             assert_eq!(
                 recovered.end_of(partition(from)),
                 Some(Offset(FRAMES as i64)),
@@ -100,7 +100,7 @@ fn a_header_of_another_cores_journal_costs_nothing() {
         let world = after_frames(7, FRAMES);
         stray(&world, from, to, 0);
         let recovered = recovered(&world, CORES).expect("recovery");
-        assert_eq!(recovered.report.frames_damaged, 0, "{from} to {to}");
+        assert_eq!(recovered.report.frames_corrupt, 0, "{from} to {to}");
         for core in 0..CORES {
             assert_eq!(recovered.end_of(partition(core)), Some(Offset(FRAMES as i64)), "{from} to {to}");
         }
@@ -119,7 +119,7 @@ fn a_core_that_is_no_more_and_keeps_a_journal_aside_stops_no_start() {
             let files = world.files(|name| name.starts_with("cores/1/journal-")).len();
             world.faults(|f| drop(f.bad_blocks.insert(FileName::new(FILE), [block].into())));
             let Ok(first) = recovered(&world, 1) else { continue };
-            if first.report.passed_over == 0 {
+            if first.report.unreadable_skipped == 0 {
                 continue;
             }
             kept += 1;
@@ -127,7 +127,7 @@ fn a_core_that_is_no_more_and_keeps_a_journal_aside_stops_no_start() {
             world.crash();
             let second =
                 recovered(&world, 1).unwrap_or_else(|e| panic!("{frames} frames, block {block}: {e}"));
-            assert!(second.report.journals_kept > 0, "{frames} frames, block {block}");
+            assert!(second.report.journals_set_aside > 0, "{frames} frames, block {block}");
             for core in 0..CORES {
                 assert_eq!(second.end_of(partition(core)), Some(Offset(frames as i64)), "block {block}");
             }
@@ -152,7 +152,7 @@ fn a_start_that_is_cut_while_it_removes_a_core_leaves_no_gap() {
             cut += u32::from(first.is_none());
             world.crash();
             let second = recovered(&world, 1).unwrap_or_else(|e| panic!("{frames} frames, step {step}: {e}"));
-            assert_eq!(second.report.frames_damaged, 0, "{frames} frames, cut before step {step}");
+            assert_eq!(second.report.frames_corrupt, 0, "{frames} frames, cut before step {step}");
             for core in 0..CORES {
                 assert_eq!(second.end_of(partition(core)), Some(Offset(frames as i64)), "step {step}");
             }

@@ -7,7 +7,7 @@ use engine::config::{Cleanup, TopicSettings};
 use engine::io::{BLOCK, Disk, DiskOp, FileName, Open};
 use engine::log::index::{AbortedTxn, Entry};
 use engine::record::{BatchBuilder, Codec};
-use engine::shard::{CutError, DeleteRecords, FetchError, Marker, RecoveryError, Shard};
+use engine::shard::{DeleteRecords, FetchError, Marker, RecoveryError, Shard, TruncateError};
 use sim::faults::{CutAt, Side};
 use sim::{Harm, SimDisk, World};
 
@@ -77,7 +77,7 @@ fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
             make_unreadable(&w, SEGMENT_BATCHES, "log", block);
             // Without it the whole segment is counted.
             make_unreadable(&w, SEGMENT_BATCHES, "timeindex", 0);
-            if shard.cut(key(0), Offset(LEFT), LeaderEpoch(0)).await.is_err() {
+            if shard.truncate(key(0), Offset(LEFT), LeaderEpoch(0)).await.is_err() {
                 return 0;
             }
             heal(&w, &shard).await;
@@ -139,7 +139,7 @@ fn aborted_records_are_not_shown_while_neither_their_marker_nor_its_index_can_be
         make_unreadable(&w, 0, "txnindex", 0);
         make_unreadable(&w, 0, "log", 3);
         let told = aborted().await;
-        assert!(matches!(told, Err(FetchError::Fenced(_))), "{told:?}");
+        assert!(matches!(told, Err(FetchError::Quarantined(_))), "{told:?}");
         assert!(shard.read(key(0), Offset(0), 1, true).await.is_ok(), "other readers go on");
         heal(&w, &shard).await;
         make_unreadable(&w, 0, "txnindex", 0);
@@ -153,10 +153,14 @@ fn a_cut_waits_for_the_marker_that_it_cannot_read() {
     World::new(1).run(async |w| {
         let shard = with_an_old_abort(&w).await;
         make_unreadable(&w, 0, "log", 3);
-        let cut = shard.cut(key(0), Offset(7), LeaderEpoch(0)).await;
-        assert!(matches!(cut, Err(CutError::Fenced(_))), "{cut:?}, {:?}", shard.open_transaction(key(0), 1));
+        let cut = shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await;
+        assert!(
+            matches!(cut, Err(TruncateError::Quarantined(_))),
+            "{cut:?}, {:?}",
+            shard.open_transaction(key(0), 1)
+        );
         heal(&w, &shard).await;
-        assert_eq!(shard.cut(key(0), Offset(7), LeaderEpoch(0)).await, Ok(()));
+        assert_eq!(shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await, Ok(()));
         assert_eq!(shard.last_stable_offset(key(0)), Some(Offset(7)));
     });
 }
@@ -201,11 +205,11 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
                 produce(&inner, &shard, key(0), &batch(1_000, None)).await;
             }
             // The journal's file takes states from then on.
-            shard.cut(key(0), Offset(END), LeaderEpoch(0)).await.expect("cut");
+            shard.truncate(key(0), Offset(END), LeaderEpoch(0)).await.expect("cut");
             inner.sleep(Duration::from_secs(1)).await;
             inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
             let cutting = shard.clone();
-            inner.spawn(async move { drop(cutting.cut(key(0), Offset(2), LeaderEpoch(0)).await) });
+            inner.spawn(async move { drop(cutting.truncate(key(0), Offset(2), LeaderEpoch(0)).await) });
             while shard.stats().journals_failed == 0 {
                 inner.sleep(Duration::from_micros(5)).await;
             }
@@ -265,7 +269,7 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_their_index() {
             flip(&w, "txnindex", at, 1).await;
         }
         flip(&w, "txnindex", 9, 1).await;
-        shard.cut(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
+        shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
         produce(&w, &shard, key(0), &batch(w.now().wall.0, None)).await;
         shard.close(w.now()).await.expect("closed");
         let files = w.files(|name| name.ends_with(".txnindex"));
@@ -327,7 +331,7 @@ fn a_reader_in_a_gap_before_what_could_not_be_read_goes_on_when_it_can() {
             // The range begins behind the gap where the batch that the index names holds once, and then cannot be read.
             w.faults(|f| (f.eio_ppm, f.eio_ops) = (400_000, vec![DiskOp::Read]));
             let read = shard.read(key(0), Offset(2), 1, true).await;
-            let was_refused = matches!(read, Err(FetchError::Fenced(range)) if range.first == Offset(2));
+            let was_refused = matches!(read, Err(FetchError::Quarantined(range)) if range.first == Offset(2));
             w.faults(|f| f.eio_ppm = 0);
             heal(&w, &shard).await;
             let read = shard.read(key(0), Offset(1), 1, true).await.map(|fetched| fetched.next);
@@ -350,7 +354,7 @@ fn aborted_records_are_not_shown_for_a_wrong_bit_in_the_marker_that_stands_in_fo
             make_unreadable(&w, 0, "txnindex", 0);
             flip(&w, "log", 2 * batch(0, Some(0)).len() + at, bit).await;
             let told = shard.read_committed(key(0), Offset(0), 1, true).await.map(|fetched| fetched.aborted);
-            assert!(matches!(told, Err(FetchError::Fenced(_))), "byte {at}: {told:?}");
+            assert!(matches!(told, Err(FetchError::Quarantined(_))), "byte {at}: {told:?}");
         });
     }
 }
@@ -400,7 +404,7 @@ fn retention_of_what_stands_in_for_an_index_does_not_put_a_reader_out_of_range()
         let want = DeleteRecords { key: key(0), before: Some(Offset(FROM)) };
         assert_eq!(shard.delete_records(&[want]).await, [Ok(Offset(FROM))]);
         w.faults(|f| f.bad_blocks.retain(|name, _| !name.base().starts_with(&format!("{FROM:020}"))));
-        shard.housekeep(w.now()).await;
+        shard.apply_retention(w.now()).await;
         while !read.is_ready() {
             w.sleep(Duration::from_millis(100)).await;
         }
@@ -429,7 +433,7 @@ fn a_producer_whose_last_batch_a_cut_cannot_read_goes_on() {
             if is_hidden {
                 make_unreadable(&w, 0, "log", 3);
             }
-            shard.cut(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
+            shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await.expect("cut");
             shard.append(w.now(), key(0), &idempotent(sequence)).is_ok()
         })
     };
@@ -455,7 +459,7 @@ fn damage_is_listed_behind_an_index_entry_that_names_the_first_offset() {
         flip(&w, "index", 3, 3).await;
         flip(&w, "log", 9 * BLOCK, 1).await;
         let read = shard.read(key(0), Offset(4), 1, true).await.map(|fetched| fetched.next);
-        let Err(FetchError::Fenced(range)) = read else { panic!("{read:?}") };
+        let Err(FetchError::Quarantined(range)) = read else { panic!("{read:?}") };
         assert_eq!((range.first, range.end), (Offset(4), Offset(5)));
     });
 }

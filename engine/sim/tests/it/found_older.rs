@@ -7,7 +7,7 @@ use engine::base::Offset;
 use engine::config::{Cleanup, TopicSettings};
 use engine::io::BLOCK;
 use engine::partition::HostedPartition;
-use engine::shard::{AppendError, DamagedPart, RecoveryError, RecoveryReport, Shard, ShardSettings};
+use engine::shard::{AppendError, KnownCorruption, RecoveryError, RecoveryReport, Shard, ShardSettings};
 use sim::faults::{CutAt, Side};
 use sim::{Harm, SimDisk, World};
 
@@ -184,8 +184,8 @@ fn a_damaged_frame_with_the_last_of_a_partition_gives_no_offset_again() {
         let (inner, all) = (world.clone(), hosted.clone());
         world.run_until(async move {
             let (shard, _) = open(&inner, &all).await.expect("recovery");
-            let fenced = [DamagedPart::Journal(key(0), Offset(1))];
-            assert_eq!(shard.damages(), fenced);
+            let fenced = [KnownCorruption::Journal(key(0), Offset(1))];
+            assert_eq!(shard.known_corruptions(), fenced);
             assert_eq!(shard.append(inner.now(), key(0), &batch(600)), Err(AppendError::Offline));
             assert!(shard.read(key(0), Offset(0), MIB, true).await.is_ok(), "what is there is read");
             append(&inner, &shard, 1, 600).await;

@@ -9,7 +9,7 @@ use engine::base::{Offset, PartitionKey};
 use engine::config::{Cleanup, TopicSettings};
 use engine::io::{DiskOp, DiskResult};
 use engine::partition::HostedPartition;
-use engine::shard::{Checkpoint, DeleteRecords, Purpose, RecoveryError, Shard, ShardSettings};
+use engine::shard::{AppendPurpose, Checkpoint, DeleteRecords, RecoveryError, Shard, ShardSettings};
 use sim::faults::{CutAt, Side};
 use sim::{Harm, Recovered, SimDisk, World, recover};
 
@@ -95,7 +95,7 @@ fn a_start_that_is_cut_behind_its_checkpoint_leaves_word_of_the_damage() {
         cut += u64::from(first.is_none());
         world.crash();
         let report = recovered(&world).expect("recovery").report;
-        assert!(report.frames_damaged + report.journals_kept > 0, "cut before step {step}: {report:?}");
+        assert!(report.frames_corrupt + report.journals_set_aside > 0, "cut before step {step}: {report:?}");
     }
     assert!(cut > 5, "only {cut} starts were cut");
 }
@@ -115,7 +115,7 @@ fn a_start_without_its_newer_checkpoint_ends_where_the_journal_does_not_reach_ba
             match recovered(&world) {
                 Ok(recovered) => {
                     went_on += 1;
-                    assert_eq!(recovered.report.frames_damaged, 0, "{frames} frames, slot {slot}");
+                    assert_eq!(recovered.report.frames_corrupt, 0, "{frames} frames, slot {slot}");
                     assert_eq!(recovered.end_of(durable()), Some(Offset(frames as i64)));
                 }
                 Err(RecoveryError::JournalGap { .. }) => refused += 1,
@@ -135,7 +135,7 @@ fn a_frame_in_the_place_of_an_earlier_one_costs_only_that_one() {
         let world = after_frames(seed, FRAMES);
         assert!(world.harm("cores/0/journal-00000000", 2, Harm::Astray));
         let report = recovered(&world).expect("recovery").report;
-        assert_eq!((report.frames_damaged, report.frames), (1, FRAMES as u64 - 1), "seed {seed}");
+        assert_eq!((report.frames_corrupt, report.frames), (1, FRAMES as u64 - 1), "seed {seed}");
     }
 }
 
@@ -155,7 +155,7 @@ fn behind_a_damaged_frame_the_log_ends_where_it_would_without_the_damage() {
         world.crash();
         assert!(world.harm("cores/0/journal-00000000", 1, Harm::Bit));
         let report = recovered(&world).expect("recovery").report;
-        assert!(!report.partitions_damaged.contains(&relaxed()), "seed {seed}: {report:?}");
+        assert!(!report.partitions_quarantined.contains(&relaxed()), "seed {seed}: {report:?}");
     }
 }
 
@@ -199,7 +199,7 @@ fn a_relaxed_log_that_ends_below_its_log_start_goes_on_at_the_highest_there_was(
         let mut lost = 0;
         for seed in 0..160 {
             let recovered = after_deletes(seed, before);
-            assert_eq!(recovered.report.partitions_damaged, [], "seed {seed}");
+            assert_eq!(recovered.report.partitions_quarantined, [], "seed {seed}");
             let bounds = recovered.cores[0].bounds(relaxed()).expect("hosted");
             assert!(bounds.log_start <= bounds.high_watermark, "seed {seed}");
             assert_ne!(bounds.log_start, Offset(1), "seed {seed}: it went back");
@@ -225,7 +225,7 @@ fn what_was_deleted_from_a_log_that_damage_ends_stays_deleted() {
     world.crash();
     assert!(world.harm("cores/0/journal-00000000", 3, Harm::Bit));
     let recovered = recovered(&world).expect("recovery");
-    assert_eq!(recovered.report.partitions_damaged, [durable()]);
+    assert_eq!(recovered.report.partitions_quarantined, [durable()]);
     let bounds = recovered.cores[0].bounds(durable()).expect("hosted");
     assert_eq!((bounds.log_start, bounds.high_watermark), (Offset(2), Offset(2)));
 }
@@ -246,7 +246,7 @@ fn a_frame_astray_in_another_journal_file_does_not_take_its_place() {
             assert!(world.harm(file, 1, Harm::Astray));
             tried += 1;
             let recovered = recovered(&world).expect("recovery");
-            if recovered.report.frames_damaged == 0 {
+            if recovered.report.frames_corrupt == 0 {
                 assert_eq!(recovered.end_of(durable()), Some(Offset(frames as i64)), "seed {seed}, {file}");
             }
         }
@@ -313,7 +313,7 @@ fn retention_leaves_the_files_of_a_swap_that_was_stopped_half_way() {
             let (closing, time) = (shard.clone(), inner.clone());
             inner.spawn(async move { drop(closing.close(time.now()).await) });
             inner.sleep(Duration::from_micros(10)).await;
-            shard.housekeep(inner.now()).await;
+            shard.apply_retention(inner.now()).await;
             u32::from(shard.stats().compactions == 0)
         });
         world.kill();
@@ -386,7 +386,7 @@ fn frames_that_a_kept_journal_calls_void_stay_void() {
         world.faults(|f| (f.eio_ppm, f.eio_ops) = (150_000, vec![DiskOp::Read]));
         let Some(first) = (0..20).find_map(|_| recovered(&world).ok()) else { continue };
         world.faults(|f| f.eio_ppm = 0);
-        kept += u64::from(first.report.passed_over > 0);
+        kept += u64::from(first.report.unreadable_skipped > 0);
         world.crash();
         let second = recovered(&world).expect("recovery");
         assert_eq!(second.end_of(durable()), first.end_of(durable()), "seed {seed}");
@@ -465,7 +465,7 @@ fn a_clean_stop_ends_where_the_journal_is_full_and_no_segment_can_be_written() {
         for index in 2.. {
             shard.create(numbered(index));
             let appended = shard
-                .append_for(Purpose::Commit, world.now(), numbered(index).key, &batch(6_000))
+                .append_for(AppendPurpose::Commit, world.now(), numbered(index).key, &batch(6_000))
                 .expect("room");
             world.pass(Duration::from_millis(200));
             if shard.durable() < appended.ticket {
@@ -565,11 +565,11 @@ fn a_journal_that_is_kept_aside_is_in_both_checkpoints() {
         let world = after_frames(seed, 4);
         assert!(world.harm("cores/0/journal-00000000", 3, Harm::Bit));
         let first = recovered(&world).expect("recovery");
-        assert_eq!(first.report.frames_damaged, 1, "seed {seed}");
+        assert_eq!(first.report.frames_corrupt, 1, "seed {seed}");
         world.crash();
         assert!(world.harm(&newest_checkpoint(&world), 0, Harm::Bit));
         let second = recovered(&world).expect("recovery");
-        assert!(second.report.journals_kept > 0, "seed {seed}");
+        assert!(second.report.journals_set_aside > 0, "seed {seed}");
         assert_eq!(second.end_of(durable()), first.end_of(durable()), "seed {seed}");
     }
 }

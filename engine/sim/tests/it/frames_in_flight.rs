@@ -48,7 +48,11 @@ fn after_crash(world: &World) -> (Vec<u8>, Vec<u8>, RecoveryReport) {
         let (shard, report) = open(&w).await;
         (fills(&shard, key(DURABLE)).await, fills(&shard, key(RELAXED)).await, report)
     });
-    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0), "a power cut is no damage");
+    assert_eq!(
+        (report.frames_corrupt, report.partitions_quarantined.len()),
+        (0, 0),
+        "a power cut is no damage"
+    );
     (durable, relaxed, report)
 }
 
@@ -251,7 +255,7 @@ fn files_change_under_frames_in_flight_and_a_power_cut_finds_what_was_acknowledg
                     let appended = loop {
                         match shard.append(w.now(), key(DURABLE), &batch(fill, 9000)) {
                             Ok(appended) => break appended,
-                            Err(AppendError::NoRoom) => shard.room().await,
+                            Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                             Err(error) => panic!("{error}"),
                         }
                     };
@@ -294,7 +298,7 @@ fn a_frame_stays_void_where_the_disk_forgot_the_header_that_says_so() {
         moved += u64::from(report_of_start(&world).journals > 1);
         world.crash();
         let report = report_of_start(&world);
-        assert!(report.partitions_damaged.is_empty(), "seed {seed}: {report:?}");
+        assert!(report.partitions_quarantined.is_empty(), "seed {seed}: {report:?}");
     }
     assert!(moved > 10, "a frame went to another file {moved} times");
 }
@@ -346,7 +350,7 @@ fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
                 let (shard, report) = open(&w).await;
                 (fills(&shard, key(DURABLE)).await, report)
             });
-            assert_eq!((report.frames_damaged, report.partitions_damaged), (0, vec![]), "{case}");
+            assert_eq!((report.frames_corrupt, report.partitions_quarantined), (0, vec![]), "{case}");
             assert_eq!(left, acknowledged, "{case}");
         }
         assert!(void > 20, "by checkpoint: {by_checkpoint}: frames were void {void} times");

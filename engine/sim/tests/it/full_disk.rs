@@ -9,7 +9,7 @@ use engine::metadata::{AppendError as MetadataError, ConfigResource, MetadataRec
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{
-    AppendError, DeleteRecords, Purpose, RecoveryError, Shard, ShardSettings, SpaceLevel, SpaceLimits,
+    AppendError, AppendPurpose, DeleteRecords, RecoveryError, Shard, ShardSettings, SpaceLevel, SpaceLimits,
 };
 use sim::joined;
 use sim::{SimDisk, World, recover};
@@ -62,7 +62,7 @@ async fn open_watched(world: &World, settings: &TopicSettings, space: SpaceLimit
     world.spawn(async move {
         loop {
             // What it could not do for lack of space it tries again.
-            let _ = watched.look_at_space(clock.now()).await;
+            let _ = watched.poll_disk_space(clock.now()).await;
             clock.sleep(Duration::from_millis(250)).await;
         }
     });
@@ -77,7 +77,7 @@ fn batch(bytes: usize) -> Vec<u8> {
 async fn append_for(
     world: &World,
     shard: &Shard<SimDisk>,
-    purpose: Purpose,
+    purpose: AppendPurpose,
     index: i32,
     bytes: usize,
 ) -> Result<Offset, AppendError> {
@@ -87,7 +87,7 @@ async fn append_for(
                 shard.until_durable(appended.ticket).await.expect("the core is online");
                 return Ok(appended.base_offset);
             }
-            Err(AppendError::NoRoom) => shard.room().await,
+            Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
             Err(error) => return Err(error),
         }
     }
@@ -99,7 +99,7 @@ async fn produce(
     index: i32,
     bytes: usize,
 ) -> Result<Offset, AppendError> {
-    append_for(world, shard, Purpose::Produce, index, bytes).await
+    append_for(world, shard, AppendPurpose::Produce, index, bytes).await
 }
 
 /// How many records of a partition can be read, from its log start on.
@@ -192,15 +192,15 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             assert!(acked.iter().sum::<i64>() > 100 && refusals < 100, "{acked:?} is early");
             assert_eq!(produce(&inner, &shard, 0, 1).await, Err(AppendError::NoSpace));
             // The reserve is for what the broker itself remembers, and everything is still served.
-            append_for(&inner, &shard, Purpose::Commit, 2, 60_000).await.expect("in reserve");
+            append_for(&inner, &shard, AppendPurpose::Commit, 2, 60_000).await.expect("in reserve");
             acked[2] += 1;
             // So it is with a follower, which learns for what its leader took a batch.
             let mut copy = batch(60_000);
             let header = BatchHeader::peek_mut(&mut copy).expect("a batch");
             header.stamp(Offset(acked[2]), LeaderEpoch(0));
-            let copied = |purpose| shard.append_copy(purpose, inner.now(), key(2), &copy);
-            assert_eq!(copied(Purpose::Produce), Err(AppendError::NoSpace));
-            let ticket = copied(Purpose::Commit).expect("in reserve").ticket;
+            let copied = |purpose| shard.append_as_follower(purpose, inner.now(), key(2), &copy);
+            assert_eq!(copied(AppendPurpose::Produce), Err(AppendError::NoSpace));
+            let ticket = copied(AppendPurpose::Commit).expect("in reserve").ticket;
             shard.until_durable(ticket).await.expect("the core is online");
             acked[2] += 1;
             for (index, acked) in (0..).zip(acked) {
@@ -208,7 +208,7 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             }
             assert_eq!(shard.stats().no_space_errors, 0, "the disk itself never refused anything");
             delete_all(&shard, 1).await;
-            shard.housekeep(inner.now()).await;
+            shard.apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(1)).await;
             assert_eq!(shard.space_level(), SpaceLevel::Plenty);
             produce(&inner, &shard, 1, 60_000).await.expect("served again");
@@ -341,7 +341,7 @@ fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
         world.kill();
         world.run(|inner| async move {
             let disk = inner.disk(POOL);
-            assert!(limits().starts_light(disk.space().await.expect("no fault")));
+            assert!(limits().should_release_ballast_at_startup(disk.space().await.expect("no fault")));
             disk.remove(&FileName::new("ballast")).await.expect("removed");
             let shard = open_watched(&inner, &small_segments(), limits()).await;
             assert_eq!(produce(&inner, &shard, 0, 1).await, Err(AppendError::NoSpace));
@@ -349,7 +349,7 @@ fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
                 assert_eq!(readable(&shard, index).await, count);
                 delete_all(&shard, index).await;
             }
-            shard.housekeep(inner.now()).await;
+            shard.apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(3)).await;
             let space = disk.space().await.expect("no fault");
             assert!(space.free > BALLAST, "{space:?}");

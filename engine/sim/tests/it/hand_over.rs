@@ -7,7 +7,7 @@ use engine::config::TopicSettings;
 use engine::metadata::{MetadataRecord, Partition};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, Codec};
-use engine::shard::{AppendError, DamagedPart, FetchError, Handed, Held, Shard};
+use engine::shard::{AppendError, FetchError, KnownCorruption, PartitionHandover, QuiescedPartition, Shard};
 use sim::faults::{CutAt, Side};
 use sim::node::{Connection, setup};
 use sim::{Harm, SimDisk, SimNode, World, recover};
@@ -73,13 +73,18 @@ async fn check(world: &World, shard: &Shard<SimDisk>, end: i64) {
     }
     // The same once more is no other batch.
     assert_eq!(produce(world, shard, key(0), &batch(end - 1)).await, Offset((end - 1) * RECORDS));
-    assert!(!shard.damages().iter().any(|part| matches!(part, DamagedPart::Range(..))));
+    assert!(!shard.known_corruptions().iter().any(|part| matches!(part, KnownCorruption::Range(..))));
 }
 
 /// Up to where the metadata would name the new core.
-async fn take_over(from: &Shard<SimDisk>, to: &Shard<SimDisk>, core: u16) -> (Held, Held) {
-    let (here, handed): (Held, Handed) = from.offer(key(0)).await.expect("it comes to rest");
-    let there = to.adopt(on_core(core, key(0), &settings()), handed).await.expect("it is taken over");
+async fn take_over(
+    from: &Shard<SimDisk>,
+    to: &Shard<SimDisk>,
+    core: u16,
+) -> (QuiescedPartition, QuiescedPartition) {
+    let (here, handed): (QuiescedPartition, PartitionHandover) =
+        from.begin_move_out(key(0)).await.expect("it comes to rest");
+    let there = to.begin_move_in(on_core(core, key(0), &settings()), handed).await.expect("it is taken over");
     (here, there)
 }
 
@@ -96,7 +101,7 @@ fn a_partition_goes_on_where_another_core_left_it() {
                 fill(&w, from, end..end + 50).await;
                 end += 50;
                 let (here, there) = take_over(from, to, (round as u16 + 1) % 2).await;
-                assert!(from.leave(key(0)));
+                assert!(from.complete_move_out(key(0)));
                 from.release(here);
                 to.release(there);
                 assert_eq!(from.bounds(key(0)), Err(FetchError::Moved));
@@ -128,8 +133,8 @@ fn a_partition_that_stays_after_all_keeps_what_it_takes_then() {
             if seed >= 2 {
                 assert_eq!(shards[1].checkpoint_both().await, Ok(true));
             }
-            shards[1].disown(there);
-            shards[0].keep(here).await;
+            shards[1].abort_move_in(there);
+            shards[0].abort_move_out(here).await;
             fill(&w, &shards[0], 40..60).await;
         });
         world.crash();
@@ -156,7 +161,7 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
         let ticket = append(&w, &shards[1], key(1), &batch(0)).await;
         w.sleep(Duration::from_millis(100)).await;
         w.faults(|f| f.flushes_late = Duration::ZERO);
-        shards[1].disown(target);
+        shards[1].abort_move_in(target);
         assert_eq!(shards[1].checkpoint_both().await, Ok(true));
         assert!(shards[1].durable() < ticket, "the checkpoint must not cover the frame");
         shards[1].until_durable(ticket).await.expect("online");
@@ -165,7 +170,7 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
     world.run(async move |w| {
         // A changed core count makes recovery replay all journals together.
         let shards = open_hosting(&w, CORES + 1, &hosted()).await;
-        assert_eq!(shards[0].damages(), []);
+        assert_eq!(shards[0].known_corruptions(), []);
         fill(&w, &shards[0], 5..8).await;
         check(&w, &shards[0], 8).await;
     });
@@ -205,7 +210,7 @@ fn a_damaged_state_of_a_move_gives_no_offset_again() {
         let shards = open(&w, CORES, 0).await;
         fill(&w, &shards[0], 0..5).await;
         let (here, there) = take_over(&shards[0], &shards[1], 1).await;
-        assert!(shards[0].leave(key(0)));
+        assert!(shards[0].complete_move_out(key(0)));
         shards[0].release(here);
         shards[1].release(there);
         fill(&w, &shards[1], 5..8).await;
@@ -214,7 +219,7 @@ fn a_damaged_state_of_a_move_gives_no_offset_again() {
     assert!(world.harm("cores/1/journal-00000000", 1, Harm::Bit));
     world.run(|w| async move {
         let shards = open(&w, CORES, 1).await;
-        assert_eq!(shards[1].damages(), [DamagedPart::Journal(key(0), Offset(5 * RECORDS))]);
+        assert_eq!(shards[1].known_corruptions(), [KnownCorruption::Journal(key(0), Offset(5 * RECORDS))]);
         assert_eq!(shards[1].append(w.now(), key(0), &batch(8)), Err(AppendError::Offline));
     });
 }
@@ -227,7 +232,7 @@ fn place(node: &SimNode, topic: &str) -> (PartitionKey, CoreId) {
 }
 
 async fn until_moved(world: &World, node: &SimNode) {
-    while node.cores.iter().any(|core| !core.moves().is_empty()) {
+    while node.cores.iter().any(|core| !core.pending_moves().is_empty()) {
         world.sleep(Duration::from_micros(100)).await;
     }
 }
@@ -261,7 +266,7 @@ fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
             let (own, w) = (told.clone(), world.clone());
             let ended = world.run_until_cut(async move {
                 let mut client = node.connect(1);
-                while !node.cores.iter().all(|core| core.moves().is_empty()) || own.get() < 8 {
+                while !node.cores.iter().all(|core| core.pending_moves().is_empty()) || own.get() < 8 {
                     match send(&mut client, "orders", 0, "text").await {
                         (ErrorCode::None, offset) => {
                             assert_eq!(offset, own.get());
@@ -336,7 +341,7 @@ fn a_partition_follows_when_the_metadata_names_another_core_first() {
         assert_eq!(create(&mut client, "orders", 1).await, ErrorCode::None);
         assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, 0));
         let (key, before) = place(&node, "orders");
-        let named = node.cores[0].change(move |catalog| {
+        let named = node.cores[0].change_metadata(move |catalog| {
             let old = catalog.image().partition(key).expect("it is there").clone();
             let partition_epoch = old.partition_epoch + 1;
             let state = Partition { core: other(before), partition_epoch, ..old };
@@ -430,7 +435,7 @@ fn a_group_is_coordinated_by_the_core_that_its_commits_went_to() {
             node.cores[0].move_partition(key, other(before));
             let is_moving = || {
                 place(&node, "__consumer_offsets").1 == before
-                    || !node.cores.iter().all(|core| core.moves().is_empty())
+                    || !node.cores.iter().all(|core| core.pending_moves().is_empty())
             };
             // Whoever asks meanwhile is told what was committed, or to come again.
             while is_moving() || last != round {

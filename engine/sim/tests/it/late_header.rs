@@ -25,7 +25,7 @@ async fn start(world: &World) -> Result<Shard<SimDisk>, RecoveryError> {
     let hosted = [on_core(0, key(RELAXED), &relaxed), on_core(0, key(DURABLE), &durable)];
     let settings = ShardSettings { journal_files: 2, ..journals((u64::from(FRAMES) + 1) * BLOCK as u64) };
     let (shard, report) = storage::start(world, 8 << 20, &hosted, settings).await?;
-    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0));
+    assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0));
     Ok(shard)
 }
 

@@ -50,7 +50,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>, topic: u128, numbers: std::
         loop {
             match shard.append(world.now(), key(topic), &batch(topic, number)) {
                 Ok(appended) if shard.until_durable(appended.ticket).await.is_ok() => break,
-                Ok(_) | Err(AppendError::NoRoom | AppendError::Offline) => {
+                Ok(_) | Err(AppendError::Backpressure | AppendError::Offline) => {
                     world.sleep(Duration::from_millis(100)).await;
                 }
                 Err(error) => panic!("{error}"),
@@ -104,7 +104,7 @@ fn a_write_without_an_answer_lands_in_no_other_partition() {
             // All of it is deleted, and what is kept of its files is used by the other partition.
             shard.update(key(1), TopicSettings { retention_bytes: Some(0), ..settings() });
             for _ in 0..10 {
-                shard.housekeep(w.now()).await;
+                shard.apply_retention(w.now()).await;
                 w.sleep(Duration::from_millis(200)).await;
             }
             assert_eq!(free_files(&w).await, KEPT);

@@ -183,7 +183,7 @@ fn a_file_that_cannot_be_opened_refuses_appends_to_its_partition_until_it_can() 
         for round in 0..400 {
             match shard.append(inner.now(), key(0), &batch(0, round, LARGE)) {
                 Ok(appended) => shard.until_durable(appended.ticket).await.expect("the journal is open"),
-                Err(AppendError::NoRoom) => shard.room().await,
+                Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                 Err(error) => {
                     assert_eq!(error, AppendError::Offline);
                     refused += 1;
@@ -207,6 +207,9 @@ fn a_file_that_cannot_be_opened_refuses_appends_to_its_partition_until_it_can() 
         assert_eq!(appended.base_offset, held);
         shard.until_durable(appended.ticket).await.expect("online");
         assert!(shard.read(key(0), engine::base::Offset(0), 1, true).await.expect("readable").bytes > LARGE);
-        assert!(shard.damages().is_empty(), "a descriptor that was missing says nothing of the segment");
+        assert!(
+            shard.known_corruptions().is_empty(),
+            "a descriptor that was missing says nothing of the segment"
+        );
     });
 }

@@ -2,7 +2,9 @@
 
 use engine::base::{NodeId, TopicId};
 use engine::metadata::{EncodedEntry, MetadataRecord, OpenError, Position, ReplicaKey, bind, encode_records};
-use engine::quorum::{Body, Committed, Member, Message, NotTaken, Observer, Voter};
+use engine::quorum::{
+    CommittedMetadata, MetadataCatchUpError, Observer, QuorumMember, RaftMessage, RaftMessageBody, Voter,
+};
 use sim::World;
 use sim::node::POOL_BYTES;
 use uuid::Uuid;
@@ -11,7 +13,7 @@ use uuid::Uuid;
 fn a_start_removes_nothing_whose_deletion_is_not_committed() {
     let voters = [1, 2, 3].map(|n| ReplicaKey { node: NodeId(n), directory: Uuid::from_u128(n as u128) });
     let (leader, own) = (voters[0].voter(), voters[1]);
-    let says = move |body| Message { from: leader, to: own.voter(), term: 1, body };
+    let says = move |body| RaftMessage { from: leader, to: own.voter(), term: 1, body };
     let id = TopicId(Uuid::from_u128(9));
     let changes =
         [MetadataRecord::TopicCreated { id, name: "kept".to_owned() }, MetadataRecord::TopicDeleted { id }];
@@ -19,19 +21,20 @@ fn a_start_removes_nothing_whose_deletion_is_not_committed() {
         position: Position { index, term: 1 },
         records: encode_records(&[change]),
     });
-    let append = Body::Append { before: Position::default(), committed: 1, entries: entries.collect() };
-    let (world, heartbeat) = (World::new(1), Body::Heartbeat { committed: 2 });
+    let append =
+        RaftMessageBody::Append { before: Position::default(), committed: 1, entries: entries.collect() };
+    let (world, heartbeat) = (World::new(1), RaftMessageBody::Heartbeat { committed: 2 });
     let disk = world.disk(POOL_BYTES);
     world.run_until(async move {
         let mut voter = Voter::open(disk.clone(), own, &voters).await.expect("an empty disk");
         voter.step(says(append)).expect("heard");
-        voter.settle(|_| {}).await.expect("a disk that works");
+        voter.process_ready(|_| {}).await.expect("a disk that works");
         assert!(voter.image().topic("kept").is_some(), "it is created, and not deleted yet");
         drop(voter);
         let mut voter = Voter::open(disk.clone(), own, &voters).await.expect("what it wrote");
         assert_eq!(voter.take_deleted(), [], "the deletion is there, and may never be");
         voter.step(says(heartbeat)).expect("heard");
-        voter.settle(|_| {}).await.expect("a disk that works");
+        voter.process_ready(|_| {}).await.expect("a disk that works");
         assert_eq!((voter.image().position().index, voter.image().topic("kept")), (2, None));
         drop(voter);
         // Who was alone would take everything for committed.
@@ -54,8 +57,12 @@ fn an_observer_takes_what_follows_and_knows_it_after_a_restart() {
             voter.append(&[created(2)]).await.expect("a change");
             let middle = voter.image().position();
             voter.append(&[created(3)]).await.expect("a change");
-            let member = Member::Voter(voter);
-            (member.behind(Position::default()), member.behind(middle), member.certain().clone())
+            let member = QuorumMember::Voter(voter);
+            (
+                member.committed_after(Position::default()),
+                member.committed_after(middle),
+                member.durable_image().clone(),
+            )
         }
     });
     let disk = target.disk(POOL_BYTES);
@@ -66,17 +73,17 @@ fn an_observer_takes_what_follows_and_knows_it_after_a_restart() {
         );
         bind(&disk, &[]).await.expect("a disk that works");
         let mut observer = Observer::open(disk.clone()).await.expect("an empty directory");
-        let entries = |kept: Option<_>| Committed::Entries(kept.expect("they are kept"));
-        let early = observer.take(entries(later.clone())).await;
-        assert!(matches!(early, Err(NotTaken::Gap { .. })), "{early:?}");
-        observer.take(entries(told)).await.expect("it follows");
+        let entries = |kept: Option<_>| CommittedMetadata::Entries(kept.expect("they are kept"));
+        let early = observer.apply_committed(entries(later.clone())).await;
+        assert!(matches!(early, Err(MetadataCatchUpError::Gap { .. })), "{early:?}");
+        observer.apply_committed(entries(told)).await.expect("it follows");
         assert_eq!(observer.image(), &all);
-        observer.take(entries(later)).await.expect_err("it is there already");
-        observer.take(Committed::all(&all)).await.expect_err("so is this");
+        observer.apply_committed(entries(later)).await.expect_err("it is there already");
+        observer.apply_committed(CommittedMetadata::snapshot(&all)).await.expect_err("so is this");
         drop(observer);
         let observer = Observer::open(disk.clone()).await.expect("what it wrote");
         assert_eq!(observer.image(), &all);
-        assert_eq!(Member::Observer(observer).behind(all.position()), Some(Vec::new()));
+        assert_eq!(QuorumMember::Observer(observer).committed_after(all.position()), Some(Vec::new()));
         let alone = Voter::open(disk, own, &[own]).await.map(|_| ());
         assert!(matches!(alone, Err(OpenError::HasOthers)), "{alone:?}");
     });

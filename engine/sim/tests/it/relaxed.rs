@@ -26,7 +26,7 @@ fn hosted(partitions: i32) -> Vec<HostedPartition> {
 async fn start(world: &World, partitions: i32, dirty_bytes_max: u64) -> Shard<SimDisk> {
     let settings = ShardSettings { dirty_bytes_max, ..journals(JOURNAL) };
     let (shard, report) = open(world, POOL, &hosted(partitions), settings).await;
-    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0));
+    assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0));
     shard
 }
 
@@ -143,7 +143,7 @@ fn producers_wait_while_the_disk_is_behind_and_go_on_with_it() {
         while taken < u8::MAX {
             match shard.append(w.now(), key(0), &batch(taken, BATCH)) {
                 Ok(_) => taken += 1,
-                Err(AppendError::NoRoom) => break,
+                Err(AppendError::Backpressure) => break,
                 Err(error) => panic!("{error}"),
             }
             w.sleep(Duration::from_millis(20)).await;

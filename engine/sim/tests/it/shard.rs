@@ -103,8 +103,8 @@ fn a_clean_stop_and_a_crash_lose_nothing_acknowledged() {
         let before = expected.clone();
         expected = world.run_until(async move {
             let (shard, report) = open(&inner, &hosted(3, &settings)).await;
-            assert_eq!(report.frames_damaged, 0);
-            assert!(report.partitions_damaged.is_empty());
+            assert_eq!(report.frames_corrupt, 0);
+            assert!(report.partitions_quarantined.is_empty());
             let mut expected = before;
             if !expected.is_empty() {
                 check(&shard, &expected).await;
@@ -166,7 +166,7 @@ fn retention_drops_whole_segments_and_the_start_survives() {
         }
         inner.sleep(Duration::from_secs(2)).await;
         shard.tick(inner.now());
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         let bounds = shard.bounds(key(0)).expect("hosted");
         assert!(bounds.log_start > Offset(20), "{bounds:?}");
         assert_eq!(bounds.high_watermark, Offset(60));
@@ -210,7 +210,7 @@ fn a_full_pool_of_small_unwritten_batches_empties_itself() {
             last = loop {
                 match shard.append(inner.now(), key(i % partitions), &bytes) {
                     Ok(appended) => break Some(appended.ticket),
-                    Err(_) => shard.room().await,
+                    Err(_) => shard.wait_for_capacity().await,
                 }
             };
             if i % 8 == 7 {

@@ -71,7 +71,10 @@ fn checkpoints_and_stops_amid_rolls_lose_nothing() {
                 let settings = ShardSettings { journal_files: 2, ..journals(128 * 1024) };
                 let (shard, report) =
                     storage::open(&inner, POOL, &hosted(4, &small_segments()), settings).await;
-                assert!(report.partitions_damaged.is_empty() && report.frames_damaged == 0, "seed {seed}");
+                assert!(
+                    report.partitions_quarantined.is_empty() && report.frames_corrupt == 0,
+                    "seed {seed}"
+                );
                 let mut count = count;
                 let rounds = 20 + inner.random(|r| r.within(0..40));
                 for round in 0..rounds {
@@ -179,7 +182,7 @@ fn recovery_killed_at_any_step_while_partitions_change_cores_loses_nothing() {
         world.run_until(async move {
             let disk = inner.disk(POOL);
             let recovered = recover(&disk, &moved, 2, inner.now()).await.expect("recovery");
-            assert!(recovered.report.partitions_damaged.is_empty(), "seed {seed}");
+            assert!(recovered.report.partitions_quarantined.is_empty(), "seed {seed}");
             for (number, core) in (0..).zip(recovered.cores) {
                 let opened = core.open(journals(MIB as u64), inner.now()).await;
                 let shard = opened.expect("open");
@@ -322,7 +325,7 @@ fn a_reader_overtaken_by_retention_never_sees_another_partitions_records() {
                     produce(&inner, &shard, key(0), &batch(1, 250_000)).await;
                     produce(&inner, &shard, key(1), &batch(2, 250_000)).await;
                 }
-                shard.housekeep(inner.now()).await;
+                shard.apply_retention(inner.now()).await;
             }
             done.set(true);
             reader.join().await
@@ -344,7 +347,7 @@ fn records_that_get_old_before_they_reach_a_segment_expire_too() {
             }
             for _ in 0..4 {
                 inner.sleep(Duration::from_secs(1)).await;
-                shard.housekeep(inner.now()).await;
+                shard.apply_retention(inner.now()).await;
             }
         }
         let bounds = shard.bounds(key(0)).expect("hosted");
@@ -367,7 +370,7 @@ fn files_left_below_the_first_segment_are_swept_once() {
     let (inner, s) = (world.clone(), settings.clone());
     world.run_until(async move {
         let shard = open(&inner, &hosted(1, &s)).await;
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         assert!(shard.bounds(key(0)).expect("hosted").log_start > Offset(5));
         shard.close(inner.now()).await.expect("closed");
         // What a crash right after the durable log start would have left.
@@ -376,7 +379,7 @@ fn files_left_below_the_first_segment_are_swept_once() {
     });
     world.run(|inner| async move {
         let shard = open(&inner, &hosted(1, &settings)).await;
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         let dir = FileName::partition_dir(key(0));
         let names = inner.disk(POOL).list(&dir).await.expect("a list");
         assert!(names.iter().all(|e| !e.name.base().starts_with("00000000000000000002")), "{names:?}");
@@ -441,7 +444,7 @@ fn retention_that_waits_for_memory_ends_when_the_journal_fails() {
             produce(&inner, &shard, key(0), &batch(i, 300_000)).await;
         }
         inner.sleep(Duration::from_secs(1)).await;
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         shard.update(key(0), TopicSettings { retention_bytes: Some(1), ..settings });
         // A write that never returns keeps its memory, and the rest is taken.
         let next = inner.counters().ops;
@@ -449,7 +452,7 @@ fn retention_that_waits_for_memory_ends_when_the_journal_fails() {
         shard.append(inner.now(), key(0), &batch(4, 100)).expect("room");
         inner.sleep(Duration::from_secs(1)).await;
         let _taken: Vec<_> = std::iter::from_fn(|| disk.take(engine::io::BLOCK)).collect();
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         assert!(shard.is_offline());
     });
 }

@@ -15,7 +15,7 @@ const SHARE: usize = 12;
 async fn open(world: &World) -> Shard<SimDisk> {
     let hosted = hosted(1, &TopicSettings { retention_ms: None, ..TopicSettings::default() });
     let (shard, report) = storage::open(world, 8 << 20, &hosted, journals(16 << 20)).await;
-    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0));
+    assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0));
     shard
 }
 

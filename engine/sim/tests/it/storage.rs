@@ -7,7 +7,7 @@ use engine::config::TopicSettings;
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec, crc_matches};
 use engine::shard::{
-    AppendError, Fetched, Offline, RecoveryError, RecoveryReport, Shard, ShardSettings, Ticket,
+    AppendError, FetchedBatches, Offline, RecoveryError, RecoveryReport, Shard, ShardSettings, Ticket,
 };
 use sim::disk::Chunk;
 use sim::joined;
@@ -85,7 +85,7 @@ async fn append_at(
     loop {
         match shard.append(world.now(), key, batch) {
             Ok(appended) => return (appended.ticket, appended.base_offset),
-            Err(AppendError::NoRoom) => shard.room().await,
+            Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
             Err(error) => panic!("{error}"),
         }
     }
@@ -116,7 +116,7 @@ pub(crate) async fn insist(
                 Ok(()) => return (appended.base_offset, tries),
                 Err(Offline) => world.sleep(Duration::from_millis(100)).await,
             },
-            Err(AppendError::NoRoom) => shard.room().await,
+            Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
             Err(AppendError::Offline) => world.sleep(Duration::from_millis(100)).await,
             Err(error) => panic!("{error}"),
         }
@@ -125,7 +125,7 @@ pub(crate) async fn insist(
 }
 
 /// The batches that a read brought, each with its offset.
-pub(crate) fn batches(fetched: &Fetched<Chunk>) -> Vec<(Offset, Vec<u8>)> {
+pub(crate) fn batches(fetched: &FetchedBatches<Chunk>) -> Vec<(Offset, Vec<u8>)> {
     let bytes = joined(&fetched.slices);
     let (mut found, mut rest) = (Vec::new(), &bytes[..]);
     while let Some(header) = BatchHeader::peek(rest) {

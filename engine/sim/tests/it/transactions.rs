@@ -7,7 +7,7 @@ use engine::config::TopicSettings;
 use engine::io::{Disk, FileName};
 use engine::log::producers::{OPEN_MAX, ProducerError};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, Place, Shard};
+use engine::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, PeekPosition, Shard};
 use sim::run::Planned;
 use sim::run::search::try_plan;
 use sim::run::transactions::Plan;
@@ -42,7 +42,7 @@ async fn send(world: &World, shard: &Shard<SimDisk>, producer: i64, sequence: i3
                 shard.until_durable(appended.ticket).await.expect("online");
                 return appended.base_offset.0;
             }
-            Err(AppendError::NoRoom) => shard.room().await,
+            Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
             Err(error) => panic!("{error}"),
         }
     }
@@ -88,8 +88,8 @@ fn a_reader_of_committed_records_waits_for_what_is_open() {
         assert_eq!((stable(&shard), aborted(&shard, 0).await), (1, vec![0]));
         assert_eq!(shard.open_transaction(key(0), 2).map(|open| open.first_offset), Some(Offset(1)));
         let place =
-            |isolation| Place { key: key(0), from: Offset(1), last_epoch: LeaderEpoch(-1), isolation };
-        let bytes = |isolation| shard.glance(place(isolation)).expect("hosted").bytes;
+            |isolation| PeekPosition { key: key(0), from: Offset(1), last_epoch: LeaderEpoch(-1), isolation };
+        let bytes = |isolation| shard.peek(place(isolation)).expect("hosted").bytes;
         assert_eq!(bytes(Isolation::ReadCommitted), 0);
         assert!(bytes(Isolation::ReadUncommitted) > 600);
         end(&w, &shard, 2, true).await;
@@ -156,7 +156,7 @@ fn a_partition_has_so_many_transactions_open_and_takes_no_more() {
         let (shard, _) = open(&w, POOL, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
         let append = async |producer: i64, sequence| loop {
             match shard.append(w.now(), key(0), &batch(producer, 0, sequence)) {
-                Err(AppendError::NoRoom) => shard.room().await,
+                Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                 appended => return appended,
             }
         };
@@ -243,7 +243,7 @@ fn a_log_that_is_cut_far_back_knows_what_was_open_there() {
             }
             end(&w, &shard, 1, round % 2 == 0).await;
         }
-        shard.cut(key(0), Offset(open_at + 1), LeaderEpoch(1)).await.expect("cut");
+        shard.truncate(key(0), Offset(open_at + 1), LeaderEpoch(1)).await.expect("cut");
         let open = shard.open_transaction(key(0), 1).expect("its end was cut");
         assert_eq!((open.first_offset.0, stable(&shard)), (open_at, open_at));
         assert_eq!(all_aborted(&shard).await.len(), 10);
@@ -320,7 +320,7 @@ fn deletion_during_a_fetch_does_not_expose_aborted_records() {
             w.faults(|f| f.reads_late = Duration::ZERO);
             let request = DeleteRecords { key: key(0), before: None };
             shard.delete_records(&[request]).await.remove(0).expect("deleted");
-            shard.housekeep(w.now()).await;
+            shard.apply_retention(w.now()).await;
             fetch.join().await.map(|fetched| fetched.aborted.iter().map(|txn| txn.first).collect::<Vec<_>>())
         })
     };

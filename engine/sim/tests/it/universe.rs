@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::base::NodeId;
 use engine::io::Address;
 use engine::node::PeerSetup;
-use engine::peer::{Secret, Unsent};
+use engine::peer::{PeerSendError, Secret};
 use sim::network::Broken;
 use sim::node::setup;
 use sim::{Net, SimNode, Universe};
@@ -55,7 +55,7 @@ impl Cluster {
             secret: Secret::new("known to all three"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: others.map(|other| (node_id(other), Net::address(other))).collect(),
-            names_itself: true,
+            is_listed_voter: true,
             bootstrap: Vec::new(),
             address: Net::address(machine),
         };
@@ -74,7 +74,7 @@ impl Cluster {
             let last = self.sent.entry((from, to)).or_default();
             match node.cores[0].peers.send(node_id(to), (*last + 1).to_be_bytes().to_vec()) {
                 Ok(()) => *last += 1,
-                Err(Unsent::Away) => self.refusals += 1,
+                Err(PeerSendError::Disconnected) => self.refusals += 1,
                 Err(error) => panic!("{error} of {last}"),
             }
         }
@@ -99,7 +99,7 @@ impl Cluster {
             let others: Vec<NodeId> = (0..BROKERS).filter(|other| *other != machine).map(node_id).collect();
             let Some(node) = node else { return false };
             let peers = &node.cores[0].peers;
-            peers.connected() == others && peers.guests() == others
+            peers.connected() == others && peers.incoming_brokers() == others
         })
     }
 
@@ -198,10 +198,10 @@ fn a_broker_that_is_refused_is_left_out_and_the_others_are_not() {
     let secret = Secret::new("another");
     let (bootstrap, address) = (Vec::new(), Net::address(0));
     let peers =
-        PeerSetup { secret, incarnation: Uuid::nil(), brokers, names_itself: true, bootstrap, address };
+        PeerSetup { secret, incarnation: Uuid::nil(), brokers, is_listed_voter: true, bootstrap, address };
     node.start_peers(cluster.universe.net(), 2, &peers);
     cluster.universe.pass(Duration::from_secs(10));
-    assert!(node.cores[0].peers.connected().is_empty() && node.cores[0].peers.guests().is_empty());
+    assert!(node.cores[0].peers.connected().is_empty() && node.cores[0].peers.incoming_brokers().is_empty());
     let first = cluster.nodes[0].as_ref().expect("it runs");
     assert_eq!(first.cores[0].peers.connected(), [node_id(1)]);
 }

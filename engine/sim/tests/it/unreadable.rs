@@ -124,7 +124,7 @@ fn started_without(bad: &[(FileName, u64)]) -> Result<(RecoveryReport, Vec<u8>),
     world.faults(|f| f.bad_blocks.clear());
     let again = world.run(|w| async move {
         let (shard, report) = start(&w).await.expect("a sound disk");
-        assert_eq!(report.frames_damaged, 0);
+        assert_eq!(report.frames_corrupt, 0);
         fills(&shard, key(0)).await
     });
     assert_eq!(again, before.1);
@@ -146,7 +146,11 @@ fn a_block_of_the_journal_that_cannot_be_read_stops_the_start_only_if_it_may_hol
                 Ok((report, read)) => {
                     assert!(!needed.contains(&bad), "{bad:?} was needed: {report:?}");
                     assert_eq!(read, all, "{bad:?}");
-                    assert_eq!((report.frames_damaged, report.partitions_damaged.len()), (0, 0), "{bad:?}");
+                    assert_eq!(
+                        (report.frames_corrupt, report.partitions_quarantined.len()),
+                        (0, 0),
+                        "{bad:?}"
+                    );
                     headers += usize::from(at == 0);
                     in_used += usize::from(used && at > 0);
                 }
@@ -182,7 +186,7 @@ fn a_journal_file_that_failed_may_be_unreadable_from_where_it_failed_on() {
     all.extend(66..70);
     assert_eq!(read, all);
     assert_eq!(
-        (report.frames_damaged, report.passed_over),
+        (report.frames_corrupt, report.unreadable_skipped),
         (0, 2),
         "its header, and what is behind its frames"
     );
@@ -204,7 +208,7 @@ fn a_checkpoint_that_cannot_be_read_is_passed_over_if_the_journal_reaches_back_t
         match started_without(&[(slot.clone(), 0)]) {
             Ok((report, read)) => {
                 assert_eq!(read, all);
-                assert!(report.passed_over > 0);
+                assert!(report.unreadable_skipped > 0);
                 whole += 1;
             }
             Err(RecoveryError::JournalGap { .. }) => {}

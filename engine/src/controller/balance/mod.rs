@@ -9,46 +9,46 @@
 //!
 //! The planner needs only the brokers and sizes that the Kafka protocol reports, so it works for any Kafka cluster.
 
-mod exchange;
-mod goal;
+mod cost;
 mod plan;
 mod steps;
+mod swap;
 #[cfg(test)]
 mod tests;
 
-pub use goal::{Goal, goal};
-pub use plan::{Move, Plan, plan, vacate};
+pub use cost::{PlacementCost, placement_cost};
+pub use plan::{PartitionMove, RebalancePlan, plan, plan_decommission};
 pub use steps::{duration, steps};
 
 use crate::base::NodeId;
 
 /// How the rebalance planner treats a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum BrokerAvailability {
     /// Replicas can move to and from the broker.
-    Stays,
+    Active,
     /// The broker is being decommissioned, so all of its replicas must move.
-    Leaves,
+    Leaving,
     /// The broker is unreachable. It keeps its replicas and receives no new ones.
-    Away,
+    Unreachable,
 }
 
 /// A broker in the rebalance planner's input.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Member {
+pub struct PlannerBroker {
     /// The broker ID.
     pub node: NodeId,
     /// The broker's rack. All brokers without a rack count as one rack.
     pub rack: Option<String>,
     /// The disk space available to partitions, in bytes, if known. See [`usable_capacity`].
-    pub room: Option<u64>,
+    pub capacity: Option<u64>,
     /// Whether the broker is active, leaving or unreachable.
-    pub standing: Standing,
+    pub availability: BrokerAvailability,
 }
 
 /// A partition in the rebalance planner's input.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Holding {
+pub struct PlannerPartition {
     /// The assigned brokers, preferred leader first.
     pub replicas: Vec<NodeId>,
     /// The size of one replica.
@@ -64,6 +64,6 @@ const FREE_PERCENT: u64 = 10;
 
 /// The bytes that partitions may use on a disk of size `total` with `free` bytes free, if they now use `held` bytes.
 #[must_use]
-pub fn room(total: u64, free: u64, held: u64) -> u64 {
+pub fn usable_capacity(total: u64, free: u64, held: u64) -> u64 {
     free.saturating_add(held).saturating_sub(total / 100 * FREE_PERCENT)
 }

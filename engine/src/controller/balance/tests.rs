@@ -2,20 +2,25 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn broker(node: i32, rack: Option<&str>, standing: Standing) -> Member {
-    Member { node: NodeId(node), rack: rack.map(str::to_owned), room: None, standing }
+fn broker(node: i32, rack: Option<&str>, standing: BrokerAvailability) -> PlannerBroker {
+    PlannerBroker {
+        node: NodeId(node),
+        rack: rack.map(str::to_owned),
+        capacity: None,
+        availability: standing,
+    }
 }
 
-fn partition(replicas: &[i32], bytes: u64) -> Holding {
+fn partition(replicas: &[i32], bytes: u64) -> PlannerPartition {
     let replicas = replicas.iter().copied().map(NodeId).collect();
-    Holding { replicas, bytes, is_fixed: false, may_shrink: false }
+    PlannerPartition { replicas, bytes, is_fixed: false, may_shrink: false }
 }
 
 /// The placement after executing `plan`.
-fn after_plan(partitions: &[Holding], plan: &Plan) -> Vec<Holding> {
+fn after_plan(partitions: &[PlannerPartition], plan: &RebalancePlan) -> Vec<PlannerPartition> {
     let mut partitions = partitions.to_vec();
     for planned in &plan.moves {
-        partitions[planned.at].replicas.clone_from(&planned.replicas);
+        partitions[planned.input_index].replicas.clone_from(&planned.replicas);
     }
     partitions
 }
@@ -24,11 +29,11 @@ const GIB: u64 = 1 << 30;
 
 #[test]
 fn new_brokers_get_their_share_and_the_plan_after_that_is_empty() {
-    let brokers = [1, 2, 3].map(|node| broker(node, None, Standing::Stays));
-    let partitions: Vec<Holding> = (1..=12).map(|size| partition(&[1], size * GIB)).collect();
+    let brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
+    let partitions: Vec<PlannerPartition> = (1..=12).map(|size| partition(&[1], size * GIB)).collect();
     let first = plan(&brokers, &partitions);
     let after = after_plan(&partitions, &first);
-    assert_eq!(first.after, goal(&brokers, &after));
+    assert_eq!(first.after, placement_cost(&brokers, &after));
     for node in [1, 2, 3].map(NodeId) {
         let held = after.iter().filter(|partition| partition.replicas == [node]);
         let bytes: u64 = held.map(|partition| partition.bytes).sum();
@@ -41,7 +46,7 @@ fn new_brokers_get_their_share_and_the_plan_after_that_is_empty() {
 
 #[test]
 fn preferred_leaders_are_balanced_without_copying_data() {
-    let brokers = [1, 2].map(|node| broker(node, None, Standing::Stays));
+    let brokers = [1, 2].map(|node| broker(node, None, BrokerAvailability::Active));
     let partitions = vec![partition(&[1, 2], GIB); 4];
     let plan = plan(&brokers, &partitions);
     assert_eq!(plan.moves.iter().map(|planned| planned.bytes).sum::<u64>(), 0);
@@ -51,7 +56,8 @@ fn preferred_leaders_are_balanced_without_copying_data() {
 #[test]
 fn a_leaving_broker_is_drained_and_stuck_partitions_are_reported() {
     let brokers =
-        [(1, Standing::Leaves), (2, Standing::Stays), (3, Standing::Stays)].map(|(n, s)| broker(n, None, s));
+        [(1, BrokerAvailability::Leaving), (2, BrokerAvailability::Active), (3, BrokerAvailability::Active)]
+            .map(|(n, s)| broker(n, None, s));
     let mut partitions =
         vec![partition(&[1], 1), partition(&[1, 2], 1), partition(&[1, 2, 3], 1), partition(&[3, 1, 2], 1)];
     partitions[3].may_shrink = true;
@@ -64,31 +70,32 @@ fn a_leaving_broker_is_drained_and_stuck_partitions_are_reported() {
 
 #[test]
 fn a_plan_respects_disk_capacity() {
-    let mut brokers = [1, 2, 3].map(|node| broker(node, None, Standing::Stays));
-    brokers[0].room = Some(10 * GIB);
-    brokers[1].room = Some(GIB / 2);
-    brokers[2].room = Some(100 * GIB);
+    let mut brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
+    brokers[0].capacity = Some(10 * GIB);
+    brokers[1].capacity = Some(GIB / 2);
+    brokers[2].capacity = Some(100 * GIB);
     let partitions = vec![partition(&[1], GIB); 20];
     let plan = plan(&brokers, &partitions);
     let after = after_plan(&partitions, &plan);
     let held = |node| after.iter().filter(|partition| partition.replicas == [NodeId(node)]).count();
-    assert_eq!((held(2), plan.after.overfull), (0, 0));
+    assert_eq!((held(2), plan.after.excess_bytes), (0, 0));
     assert!(held(1) <= 10, "{}", held(1));
-    assert_eq!(room(100, 40, 30), 60);
+    assert_eq!(usable_capacity(100, 40, 30), 60);
 }
 
 #[test]
 fn batches_respect_their_limits_and_include_every_move() {
-    let partitions: Vec<Holding> =
+    let partitions: Vec<PlannerPartition> =
         (0..200).map(|at| partition(&[1], if at < 10 { 5 * GIB } else { 1 })).collect();
     let target = |at: usize| NodeId(2 + (at % 2) as i32);
-    let planned = |at| Move { at, replicas: vec![target(at)], bytes: partitions[at].bytes };
-    let moves: Vec<Move> = (0..200).map(planned).collect();
+    let planned =
+        |at| PartitionMove { input_index: at, replicas: vec![target(at)], bytes: partitions[at].bytes };
+    let moves: Vec<PartitionMove> = (0..200).map(planned).collect();
     let steps = steps(&partitions, &moves);
     assert!(steps.iter().all(|step| !step.is_empty() && step.len() <= 50), "{}", steps.len());
     let large = steps.iter().map(|step| step.iter().filter(|planned| planned.bytes > 1).count());
     assert_eq!(large.collect::<Vec<_>>()[..5], [2; 5], "one large partition per broker and batch");
-    let mut all: Vec<usize> = steps.iter().flatten().map(|planned| planned.at).collect();
+    let mut all: Vec<usize> = steps.iter().flatten().map(|planned| planned.input_index).collect();
     all.sort_unstable();
     assert_eq!(all, (0..200).collect::<Vec<_>>());
     // Broker 1 sends ten partitions of 5 GiB, plus a few bytes.
@@ -96,19 +103,19 @@ fn batches_respect_their_limits_and_include_every_move() {
 }
 
 /// Generates an unbalanced cluster with up to three racks, in which some brokers are leaving or unreachable.
-fn skewed() -> impl Strategy<Value = (Vec<Member>, Vec<Holding>)> {
-    let standing =
-        prop_oneof![8 => Just(Standing::Stays), 1 => Just(Standing::Leaves), 1 => Just(Standing::Away)];
+fn skewed() -> impl Strategy<Value = (Vec<PlannerBroker>, Vec<PlannerPartition>)> {
+    let standing = prop_oneof![8 => Just(BrokerAvailability::Active), 1 => Just(BrokerAvailability::Leaving), 1 => Just(BrokerAvailability::Unreachable)];
     let room = prop_oneof![2 => Just(None), 1 => (GIB..200 * GIB).prop_map(Some)];
     let brokers = prop::collection::vec((standing, 0..3_usize, room), 1..9);
     brokers.prop_flat_map(|brokers| {
-        let broker = |(node, (standing, rack, room)): (i32, (Standing, usize, Option<u64>))| Member {
-            node: NodeId(node),
-            rack: [None, Some("a"), Some("b")][rack].map(str::to_owned),
-            room,
-            standing,
-        };
-        let brokers: Vec<Member> = (0..).zip(brokers).map(broker).collect();
+        let broker =
+            |(node, (standing, rack, room)): (i32, (BrokerAvailability, usize, Option<u64>))| PlannerBroker {
+                node: NodeId(node),
+                rack: [None, Some("a"), Some("b")][rack].map(str::to_owned),
+                capacity: room,
+                availability: standing,
+            };
+        let brokers: Vec<PlannerBroker> = (0..).zip(brokers).map(broker).collect();
         // Brokers with low IDs hold the most replicas, as in a cluster that has grown.
         let nodes: Vec<NodeId> = brokers.iter().map(|broker| broker.node).collect();
         let replicas = (1..=nodes.len().min(4), any::<u64>()).prop_map(move |(count, seed)| {
@@ -122,7 +129,7 @@ fn skewed() -> impl Strategy<Value = (Vec<Member>, Vec<Holding>)> {
         });
         let bytes = prop_oneof![1 => Just(0), 2 => 0..GIB, 1 => 0..40 * GIB];
         let partition = (replicas, bytes, prop::bool::weighted(0.05), any::<bool>());
-        let partition = partition.prop_map(|(replicas, bytes, is_fixed, may_shrink)| Holding {
+        let partition = partition.prop_map(|(replicas, bytes, is_fixed, may_shrink)| PlannerPartition {
             replicas,
             bytes,
             is_fixed,
@@ -135,22 +142,22 @@ fn skewed() -> impl Strategy<Value = (Vec<Member>, Vec<Holding>)> {
 proptest! {
     #[test]
     fn plans_end_never_worsen_the_goal_and_respect_racks((brokers, mut partitions) in skewed()) {
-        let mut last = goal(&brokers, &partitions);
+        let mut last = placement_cost(&brokers, &partitions);
         for round in 0.. {
             let plan = plan(&brokers, &partitions);
             let after = after_plan(&partitions, &plan);
-            prop_assert_eq!((plan.before, plan.after), (last, goal(&brokers, &after)));
+            prop_assert_eq!((plan.before, plan.after), (last, placement_cost(&brokers, &after)));
             if plan.moves.is_empty() {
                 break;
             }
             prop_assert!(plan.after < last, "{:?} is no better than {last:?}", plan.after);
-            prop_assert!(plan.after.leaving < last.leaving || plan.after.crowded <= last.crowded);
+            prop_assert!(plan.after.leaving < last.leaving || plan.after.rack_violations <= last.rack_violations);
             for planned in &plan.moves {
-                let (old, new) = (&partitions[planned.at], &planned.replicas);
-                let standing = |node: &NodeId| brokers[node.0 as usize].standing;
+                let (old, new) = (&partitions[planned.input_index], &planned.replicas);
+                let standing = |node: &NodeId| brokers[node.0 as usize].availability;
                 prop_assert!(!old.is_fixed);
-                prop_assert!(new.iter().all(|node| old.replicas.contains(node) || standing(node) == Standing::Stays));
-                let away = old.replicas.iter().filter(|node| standing(node) == Standing::Away);
+                prop_assert!(new.iter().all(|node| old.replicas.contains(node) || standing(node) == BrokerAvailability::Active));
+                let away = old.replicas.iter().filter(|node| standing(node) == BrokerAvailability::Unreachable);
                 prop_assert!(away.into_iter().all(|node| new.contains(node)), "offline replicas do not move");
                 let different: std::collections::BTreeSet<&NodeId> = new.iter().collect();
                 prop_assert_eq!(different.len(), new.len());

@@ -7,15 +7,15 @@ fn set(name: &str, value: &str) -> (String, AlterOp) {
 }
 
 fn of(target: AlterTarget, ops: &[(String, AlterOp)]) -> AlterConfigs {
-    AlterConfigs { target, alteration: Alteration::Some(ops.to_vec()) }
+    AlterConfigs { target, alteration: Alteration::Incremental(ops.to_vec()) }
 }
 
 fn all(target: AlterTarget, values: &[(&str, &str)]) -> AlterConfigs {
     let values = values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-    AlterConfigs { target, alteration: Alteration::All(values) }
+    AlterConfigs { target, alteration: Alteration::Replace(values) }
 }
 
-fn alter(cluster: &mut Cluster, requests: &[AlterConfigs]) -> Vec<Result<(), Refused>> {
+fn alter(cluster: &mut Cluster, requests: &[AlterConfigs]) -> Vec<Result<(), ControllerError>> {
     let decision = alter_configs(cluster.cx(), requests, false);
     cluster.apply(&decision.records);
     decision.replies
@@ -55,8 +55,11 @@ fn an_invalid_setting_fails_only_its_own_resource() {
             of(AlterTarget::Topic("v".into()), &[set("retention.ms", "5")]),
         ],
     );
-    let kinds: Vec<_> = replies.into_iter().map(|r| r.map_err(|e| e.why)).collect();
-    assert_eq!(kinds, [Err(Why::InvalidConfig), Ok(()), Err(Why::UnknownTopicOrPartition)]);
+    let kinds: Vec<_> = replies.into_iter().map(|r| r.map_err(|e| e.kind)).collect();
+    assert_eq!(
+        kinds,
+        [Err(ControllerErrorKind::InvalidConfig), Ok(()), Err(ControllerErrorKind::UnknownTopicOrPartition)]
+    );
     assert!(cluster.image.topic("t").unwrap().configs.is_empty());
     assert_eq!(cluster.image.topic("u").unwrap().configs.len(), 1);
 }
@@ -68,10 +71,10 @@ fn duplicate_resources_and_settings_are_rejected() {
     let target = AlterTarget::Topic("t".into());
     let once = of(target.clone(), &[set("retention.ms", "5")]);
     for reply in alter(&mut cluster, &[once.clone(), once]) {
-        assert_eq!(error_kind(reply), Why::InvalidRequest);
+        assert_eq!(error_kind(reply), ControllerErrorKind::InvalidRequest);
     }
     let twice = of(target, &[set("retention.ms", "5"), set("retention.ms", "6")]);
-    assert_eq!(error_kind(alter(&mut cluster, &[twice]).pop().unwrap()), Why::InvalidRequest);
+    assert_eq!(error_kind(alter(&mut cluster, &[twice]).pop().unwrap()), ControllerErrorKind::InvalidRequest);
 }
 
 #[test]
@@ -85,8 +88,8 @@ fn broker_settings_are_altered_per_broker_or_cluster_wide() {
             of(AlterTarget::Broker(NodeId(2)), &[set("log.retention.ms", "7")]),
         ],
     );
-    let kinds: Vec<_> = replies.into_iter().map(|r| r.map_err(|e| e.why)).collect();
-    assert_eq!(kinds, [Ok(()), Ok(()), Err(Why::InvalidRequest)]);
+    let kinds: Vec<_> = replies.into_iter().map(|r| r.map_err(|e| e.kind)).collect();
+    assert_eq!(kinds, [Ok(()), Ok(()), Err(ControllerErrorKind::InvalidRequest)]);
     let level = |resource| cluster.image.configs(resource).unwrap();
     let now = cluster
         .settings
@@ -118,16 +121,17 @@ fn group_settings_must_be_consistent_and_within_broker_bounds() {
     ];
     for (name, value, expected) in cases {
         let refused = alter(&mut cluster, &[of(group(), &[set(name, value)])]).pop().unwrap().unwrap_err();
-        assert_eq!(refused.why, Why::InvalidConfig, "{name}={value}");
+        assert_eq!(refused.kind, ControllerErrorKind::InvalidConfig, "{name}={value}");
         assert!(refused.message.contains(expected), "{}", refused.message);
     }
     for id in [String::new(), "g".repeat(1025)] {
         let reply =
             alter(&mut cluster, &[of(AlterTarget::Group(id), &[set(session, "50000")])]).pop().unwrap();
-        assert_eq!(error_kind(reply), Why::InvalidRequest);
+        assert_eq!(error_kind(reply), ControllerErrorKind::InvalidRequest);
     }
     assert_eq!(*cluster.image.group_configs(), kept);
-    let reply = alter(&mut cluster, &[AlterConfigs { target: group(), alteration: Alteration::All(vec![]) }]);
+    let reply =
+        alter(&mut cluster, &[AlterConfigs { target: group(), alteration: Alteration::Replace(vec![]) }]);
     assert_eq!(reply, [Ok(())]);
     assert!(cluster.image.group_configs().is_empty(), "a group without settings is not kept");
 }
@@ -138,10 +142,10 @@ fn altering_static_broker_settings_is_rejected_and_lists_them() {
     let target = AlterTarget::Broker(NodeId(1));
     let fixed = [set("listeners", "PLAINTEXT://h:1"), set("log.retention.ms", "5"), set("node.id", "2")];
     let refused = alter(&mut cluster, &[of(target.clone(), &fixed)]).pop().unwrap().unwrap_err();
-    assert_eq!(refused.why, Why::InvalidRequest);
+    assert_eq!(refused.kind, ControllerErrorKind::InvalidRequest);
     assert_eq!(refused.message, "Cannot update these configs dynamically: listeners, node.id");
-    let typo = ("log.retention.mss", "1", Why::InvalidConfig);
-    let cases = [("log.retention.ms", "soon", Why::InvalidRequest), typo];
+    let typo = ("log.retention.mss", "1", ControllerErrorKind::InvalidConfig);
+    let cases = [("log.retention.ms", "soon", ControllerErrorKind::InvalidRequest), typo];
     for (name, value, expected) in cases {
         let reply = alter(&mut cluster, &[of(target.clone(), &[set(name, value)])]).pop().unwrap();
         assert_eq!(error_kind(reply), expected, "{name}");

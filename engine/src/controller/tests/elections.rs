@@ -63,10 +63,11 @@ fn only_a_minority_waits_for_absent_replicas() {
 fn no_other_decision_elects_a_restarted_replica() {
     let (mut cluster, key) = with_elr(2);
     cluster.register(&registration(2, 2), false);
-    assert_eq!(prefer_records(&cluster.image, |_| true), []);
+    assert_eq!(preferred_leader_records(&cluster.image, |_| true), []);
     assert_eq!(elect_preferred(cluster.cx(), &[("t".into(), 0)]).records, []);
     cluster.fence(&registration(1, 1), &[2]);
-    let reorder = Reassign { topic: "t".into(), index: 0, replicas: Some([2, 1, 3].map(NodeId).into()) };
+    let reorder =
+        ReassignPartition { topic: "t".into(), index: 0, replicas: Some([2, 1, 3].map(NodeId).into()) };
     cluster.apply(&reassign(cluster.cx(), &[reorder], true).records);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![2, 1, 3]));
 }
@@ -94,7 +95,7 @@ fn replicas_that_may_all_have_lost_records_wait_for_each_other() {
     (1..=3).for_each(|node| cluster.register(&registration(node, 2), true));
     let logs = [(1, 0, 3, 0), (3, 0, 3, 0), (2, 0, 9, 0)];
     assert_eq!(elect(&mut cluster, key, &logs[..2], true), None);
-    assert_eq!(uncleanly(&cluster.image, |_| true, |_| false, |_| true), []);
+    assert_eq!(automatic_unclean_candidates(&cluster.image, |_| true, |_| false, |_| true), []);
     assert_eq!(elect(&mut cluster, key, &logs, false), Some(2));
 }
 

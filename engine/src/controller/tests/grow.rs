@@ -3,17 +3,17 @@ use crate::base::CoreId;
 
 const FIXED: &str = "__consumer_offsets";
 
-fn wanted(name: &str, partitions: i32) -> GrowTopic {
-    GrowTopic { name: name.into(), partitions, assignments: None }
+fn wanted(name: &str, partitions: i32) -> NewPartitions {
+    NewPartitions { name: name.into(), partitions, assignments: None }
 }
 
-fn placed(name: &str, partitions: i32, nodes: &[&[i32]]) -> GrowTopic {
+fn placed(name: &str, partitions: i32, nodes: &[&[i32]]) -> NewPartitions {
     let assignments = nodes.iter().map(|n| n.iter().map(|&id| NodeId(id)).collect()).collect();
-    GrowTopic { assignments: Some(assignments), ..wanted(name, partitions) }
+    NewPartitions { assignments: Some(assignments), ..wanted(name, partitions) }
 }
 
-fn grow(cluster: &mut Cluster, requests: &[GrowTopic]) -> Vec<Result<(), Refused>> {
-    let decision = grow_topics(cluster.cx(), requests, &[FIXED], false);
+fn grow(cluster: &mut Cluster, requests: &[NewPartitions]) -> Vec<Result<(), ControllerError>> {
+    let decision = add_partitions(cluster.cx(), requests, &[FIXED], false);
     cluster.apply(&decision.records);
     decision.replies
 }
@@ -40,13 +40,16 @@ fn the_partition_count_must_increase() {
     cluster.create_named("t", 3);
     for count in [3, 2, 0, -1, i32::MIN, 10_001, i32::MAX] {
         let reply = grow(&mut cluster, &[wanted("t", count)]).pop().unwrap();
-        assert_eq!(error_kind(reply), Why::InvalidPartitions, "{count}");
+        assert_eq!(error_kind(reply), ControllerErrorKind::InvalidPartitions, "{count}");
     }
     cluster.create_named(FIXED, 50);
-    assert_eq!(error_kind(grow(&mut cluster, &[wanted(FIXED, 51)]).pop().unwrap()), Why::InvalidPartitions);
+    assert_eq!(
+        error_kind(grow(&mut cluster, &[wanted(FIXED, 51)]).pop().unwrap()),
+        ControllerErrorKind::InvalidPartitions
+    );
     assert_eq!(
         error_kind(grow(&mut cluster, &[wanted("gone", 4)]).pop().unwrap()),
-        Why::UnknownTopicOrPartition
+        ControllerErrorKind::UnknownTopicOrPartition
     );
     assert_eq!(cluster.image.topic("t").unwrap().partitions.len(), 3);
 }
@@ -59,7 +62,7 @@ fn each_new_partition_needs_an_assignment_to_existing_brokers() {
         [&[], &[&[1]], &[&[1], &[1], &[1]], &[&[1], &[2]], &[&[1], &[]], &[&[1], &[1, 1]]];
     for nodes in bad {
         let reply = grow(&mut cluster, &[placed("t", 3, nodes)]).pop().unwrap();
-        assert_eq!(error_kind(reply), Why::InvalidReplicaAssignment, "{nodes:?}");
+        assert_eq!(error_kind(reply), ControllerErrorKind::InvalidReplicaAssignment, "{nodes:?}");
     }
     assert_eq!(cluster.image.topic("t").unwrap().partitions.len(), 1);
 }
@@ -71,9 +74,18 @@ fn topics_fail_independently_and_duplicates_are_rejected() {
         cluster.create_named(name, 1);
     }
     let requests = [wanted("a", 2), wanted("b", 2), wanted("b", 3), wanted("c", 1), wanted("d", 2)];
-    let kinds: Vec<_> = grow(&mut cluster, &requests).into_iter().map(|r| r.map_err(|e| e.why)).collect();
-    let twice = Err(Why::InvalidRequest);
-    assert_eq!(kinds, [Ok(()), twice, twice, Err(Why::InvalidPartitions), Err(Why::UnknownTopicOrPartition)]);
+    let kinds: Vec<_> = grow(&mut cluster, &requests).into_iter().map(|r| r.map_err(|e| e.kind)).collect();
+    let twice = Err(ControllerErrorKind::InvalidRequest);
+    assert_eq!(
+        kinds,
+        [
+            Ok(()),
+            twice,
+            twice,
+            Err(ControllerErrorKind::InvalidPartitions),
+            Err(ControllerErrorKind::UnknownTopicOrPartition)
+        ]
+    );
     assert_eq!(cluster.image.topic("b").unwrap().partitions.len(), 1);
 }
 
@@ -84,11 +96,17 @@ fn adding_partitions_respects_request_and_core_limits() {
         cluster.create_named(name, 1);
     }
     let requests = [wanted("a", 10_000), wanted("b", 10_000), wanted("c", 5)];
-    let decision = grow_topics(cluster.cx(), &requests, &[FIXED], true);
+    let decision = add_partitions(cluster.cx(), &requests, &[FIXED], true);
     assert_eq!(decision.records, [], "only validated");
-    assert_eq!(error_kind(decision.replies.into_iter().next_back().unwrap()), Why::PolicyViolation);
+    assert_eq!(
+        error_kind(decision.replies.into_iter().next_back().unwrap()),
+        ControllerErrorKind::PolicyViolation
+    );
     grow(&mut cluster, &requests);
     cluster.create_named("d", 10_000);
     cluster.create_named("e", 9_000);
-    assert_eq!(error_kind(grow(&mut cluster, &[wanted("e", 10_000)]).pop().unwrap()), Why::PolicyViolation);
+    assert_eq!(
+        error_kind(grow(&mut cluster, &[wanted("e", 10_000)]).pop().unwrap()),
+        ControllerErrorKind::PolicyViolation
+    );
 }

@@ -5,9 +5,9 @@ use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, PartitionState};
 
-pub(super) fn registration(node: i32, number: u128) -> Life {
+pub(super) fn registration(node: i32, number: u128) -> BrokerRegistration {
     let (directory, incarnation) = (Uuid::from_u128(node as u128), Uuid::from_u128(number));
-    Life {
+    BrokerRegistration {
         cluster: Uuid::from_u128(1),
         node: NodeId(node),
         broker: Broker { rack: None, endpoints: Vec::new() },
@@ -18,7 +18,7 @@ pub(super) fn registration(node: i32, number: u128) -> Life {
 }
 
 impl Cluster {
-    pub(super) fn register(&mut self, registration: &Life, is_relaxed: bool) {
+    pub(super) fn register(&mut self, registration: &BrokerRegistration, is_relaxed: bool) {
         loop {
             let records = register_records(&self.image, registration, |_| is_relaxed, |_| false);
             if records.is_empty() {
@@ -28,7 +28,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn fence(&mut self, registration: &Life, reachable: &[i32]) {
+    pub(super) fn fence(&mut self, registration: &BrokerRegistration, reachable: &[i32]) {
         let is_reachable = |node: NodeId| reachable.contains(&node.0);
         let records =
             fence_records(&self.image, registration.node, registration.session.incarnation, is_reachable);
@@ -101,9 +101,9 @@ fn a_broker_is_fenced_in_one_batch_and_may_register_the_same_incarnation_again()
     let (mut cluster, key) = Cluster::with_three_brokers();
     let fence = |cluster: &Cluster| fence_records(&cluster.image, NodeId(1), Uuid::from_u128(1), |_| true);
     let records = fence(&cluster);
-    assert!(ends_life(&records) && !ends_life(&records[..1]), "partition changes come first");
+    assert!(completes_fencing(&records) && !completes_fencing(&records[..1]), "partition changes come first");
     cluster.apply(&records);
-    assert!(ends_life(&fence(&cluster)), "the broker is already fenced");
+    assert!(completes_fencing(&fence(&cluster)), "the broker is already fenced");
     cluster.register(&registration(1, 1), false);
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2, 3]));
     assert_ne!(fence(&cluster), [], "another call would fence the broker again");
@@ -159,12 +159,12 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
         assert!(!state.replicas.contains(&NodeId(1)), "{state:?}");
     }
     let three = CreateTopic { replication_factor: 3, ..topic_request("three", 1) };
-    assert_eq!(error_kind(cluster.create_one(three)), Why::InvalidReplicationFactor);
+    assert_eq!(error_kind(cluster.create_one(three)), ControllerErrorKind::InvalidReplicationFactor);
     cluster.fence(&registration(2, 1), &[3]);
     cluster.fence(&registration(3, 1), &[]);
     assert_eq!(
         error_kind(cluster.create_one(topic_request("one", 1))),
-        Why::InvalidReplicationFactor,
+        ControllerErrorKind::InvalidReplicationFactor,
         "no broker is live"
     );
     // An election replaces a fenced broker that is still recorded as the leader.
@@ -178,13 +178,16 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
 #[test]
 fn a_topic_grows_only_while_all_its_replicas_find_a_broker() {
     let (mut cluster, key) = Cluster::with_three_brokers();
-    let wanted = [GrowTopic { name: "t".into(), partitions: 4, assignments: None }];
+    let wanted = [NewPartitions { name: "t".into(), partitions: 4, assignments: None }];
     cluster.fence(&registration(3, 1), &[1, 2]);
-    let refused = grow_topics(cluster.cx(), &wanted, &[], false);
+    let refused = add_partitions(cluster.cx(), &wanted, &[], false);
     assert_eq!(refused.records, []);
-    assert_eq!(error_kind(refused.replies.into_iter().next().unwrap()), Why::InvalidReplicationFactor);
+    assert_eq!(
+        error_kind(refused.replies.into_iter().next().unwrap()),
+        ControllerErrorKind::InvalidReplicationFactor
+    );
     cluster.register(&registration(3, 2), false);
-    let grown = grow_topics(cluster.cx(), &wanted, &[], false);
+    let grown = add_partitions(cluster.cx(), &wanted, &[], false);
     cluster.apply(&grown.records);
     let last = PartitionKey { index: 3, ..key };
     assert_eq!(cluster.state(last).replicas.len(), 3);
@@ -222,7 +225,7 @@ fn the_last_isr_member_leads_again_even_if_it_may_have_lost_records() {
 fn leadership_moves_when_the_leader_cannot_write() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     let give_up = |cluster: &Cluster, leader: i32, reachable: &[i32]| {
-        give_up_records(&cluster.image, NodeId(leader), &[key], |node| reachable.contains(&node.0))
+        unwritable_leader_records(&cluster.image, NodeId(leader), &[key], |node| reachable.contains(&node.0))
     };
     assert_eq!(give_up(&cluster, 2, &[1, 2, 3]), [], "broker 2 is not the leader");
     assert_eq!(give_up(&cluster, 1, &[1]), [], "no other broker is available");
@@ -258,7 +261,7 @@ fn the_preferred_leader_is_restored_once_it_is_stable_and_in_sync() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     cluster.fence(&registration(1, 1), &[2, 3]);
     cluster.register(&registration(1, 2), false);
-    assert_eq!(prefer_records(&cluster.image, |_| true), [], "broker 1 is not in the ISR");
+    assert_eq!(preferred_leader_records(&cluster.image, |_| true), [], "broker 1 is not in the ISR");
     let all = [1, 2, 3].map(NodeId).to_vec();
     let records = isr_records(
         &cluster.image,
@@ -266,8 +269,8 @@ fn the_preferred_leader_is_restored_once_it_is_stable_and_in_sync() {
         &[IsrChange::new(&cluster.image, key, cluster.state(key).leader_epoch, &all)],
     );
     cluster.apply(&records);
-    assert_eq!(prefer_records(&cluster.image, |_| false), [], "broker 1 is not stable yet");
-    let records = prefer_records(&cluster.image, |_| true);
+    assert_eq!(preferred_leader_records(&cluster.image, |_| false), [], "broker 1 is not stable yet");
+    let records = preferred_leader_records(&cluster.image, |_| true);
     cluster.apply(&records);
     assert_eq!(cluster.leader_and_isr(key), (Some(1), vec![1, 2, 3]));
 }
@@ -282,7 +285,7 @@ fn manual_assignments_must_have_equal_replica_counts() {
         assignments: vec![(0, on(&[1, 2])), (1, on(second))],
         ..CreateTopic::with_defaults("by-hand")
     };
-    assert_eq!(error_kind(cluster.create_one(manual(&[3]))), Why::InvalidReplicaAssignment);
+    assert_eq!(error_kind(cluster.create_one(manual(&[3]))), ControllerErrorKind::InvalidReplicaAssignment);
     assert_eq!(cluster.create_one(manual(&[3, 1])).unwrap().replication_factor, 2);
     assert_eq!(cluster.state(key).replicas.len(), 3);
 }

@@ -36,8 +36,8 @@ impl Cluster {
         Cluster { image: Image::default(), settings, cores: 2, ids: 0, min_isr: 1 }
     }
 
-    fn cx(&self) -> Context<'_> {
-        Context { image: &self.image, settings: &self.settings, cores: self.cores }
+    fn cx(&self) -> ControllerContext<'_> {
+        ControllerContext { image: &self.image, settings: &self.settings, cores: self.cores }
     }
 
     /// Applies records to the image, and panics if one is invalid.
@@ -49,7 +49,7 @@ impl Cluster {
         }
     }
 
-    fn create(&mut self, requests: &[CreateTopic]) -> Vec<Result<CreatedTopic, Refused>> {
+    fn create(&mut self, requests: &[CreateTopic]) -> Vec<Result<CreatedTopic, ControllerError>> {
         let mut ids = self.ids;
         let decision = create_topics(self.cx(), requests, false, || {
             ids += 1;
@@ -60,7 +60,7 @@ impl Cluster {
         decision.replies
     }
 
-    fn create_one(&mut self, request: CreateTopic) -> Result<CreatedTopic, Refused> {
+    fn create_one(&mut self, request: CreateTopic) -> Result<CreatedTopic, ControllerError> {
         self.create(&[request]).pop().unwrap()
     }
 
@@ -82,8 +82,8 @@ fn topic_request(name: &str, partitions: i32) -> CreateTopic {
     CreateTopic { partitions, ..CreateTopic::with_defaults(name) }
 }
 
-fn error_kind<T: std::fmt::Debug>(reply: Result<T, Refused>) -> Why {
-    reply.expect_err("refused").why
+fn error_kind<T: std::fmt::Debug>(reply: Result<T, ControllerError>) -> ControllerErrorKind {
+    reply.expect_err("refused").kind
 }
 
 #[test]

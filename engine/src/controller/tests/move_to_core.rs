@@ -13,7 +13,10 @@ fn a_partition_moves_only_to_an_existing_core_and_keeps_its_leader_epoch_and_isr
     assert_eq!((after.core, after.partition_epoch), (CoreId(1), before.partition_epoch + 1));
     assert_eq!((after.leader_epoch, &after.isr), (before.leader_epoch, &before.isr));
     assert_eq!(cluster.partitions_per_core(), [0, 2]);
-    assert_eq!(error_kind(move_to_core(cluster.cx(), key, CoreId(2))), Why::PolicyViolation);
+    assert_eq!(error_kind(move_to_core(cluster.cx(), key, CoreId(2))), ControllerErrorKind::PolicyViolation);
     let gone = PartitionKey { index: 2, ..key };
-    assert_eq!(error_kind(move_to_core(cluster.cx(), gone, CoreId(1))), Why::UnknownTopicOrPartition);
+    assert_eq!(
+        error_kind(move_to_core(cluster.cx(), gone, CoreId(1))),
+        ControllerErrorKind::UnknownTopicOrPartition
+    );
 }

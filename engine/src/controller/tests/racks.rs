@@ -69,7 +69,7 @@ fn a_cordoned_broker_gets_only_what_is_given_to_it_by_name() {
     let all = placed(&mut cluster, "t", 10, 2);
     assert!(all.iter().all(|replicas| !replicas.contains(&3)), "{all:?}");
     let three = CreateTopic { replication_factor: 3, ..topic_request("u", 1) };
-    assert_eq!(error_kind(cluster.create_one(three)), Why::InvalidReplicationFactor);
+    assert_eq!(error_kind(cluster.create_one(three)), ControllerErrorKind::InvalidReplicationFactor);
     assert_eq!(cluster.cx().internal_replication(3), 2);
     assert_eq!(raise_replication(cluster.cx(), "t", 3), None);
     let by_name = CreateTopic { assignments: vec![(0, vec![NodeId(3)])], ..CreateTopic::with_defaults("v") };

@@ -9,8 +9,8 @@ fn nodes(ids: &[i32]) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    fn reassign(&mut self, replicas: Option<&[i32]>, may_resize: bool) -> Result<(), Refused> {
-        let request = Reassign { topic: "t".into(), index: 0, replicas: replicas.map(nodes) };
+    fn reassign(&mut self, replicas: Option<&[i32]>, may_resize: bool) -> Result<(), ControllerError> {
+        let request = ReassignPartition { topic: "t".into(), index: 0, replicas: replicas.map(nodes) };
         let mut decision = reassign(self.cx(), &[request], may_resize);
         self.apply(&decision.records);
         decision.replies.pop().unwrap()
@@ -24,7 +24,7 @@ impl Cluster {
             leader,
             &[IsrChange::new(&self.image, key, epoch, &nodes(ids))],
         ));
-        let records = finish_moves(self.cx());
+        let records = complete_reassignments(self.cx());
         self.apply(&records);
     }
 
@@ -50,7 +50,7 @@ fn old_replicas_stay_until_the_new_ones_are_in_sync() {
         (cluster.replicas(key), cluster.leader_and_isr(key)),
         (vec![4, 2, 3, 1], (Some(1), vec![2, 3, 1]))
     );
-    assert_eq!(finish_moves(cluster.cx()), [], "broker 4 has not caught up");
+    assert_eq!(complete_reassignments(cluster.cx()), [], "broker 4 has not caught up");
     let epoch = cluster.state(key).leader_epoch;
     cluster.in_sync(key, &[1, 2, 3, 4]);
     assert_eq!(
@@ -64,7 +64,7 @@ fn old_replicas_stay_until_the_new_ones_are_in_sync() {
 #[test]
 fn cancelling_a_reassignment_restores_the_original_replicas() {
     let (mut cluster, key) = with_four_brokers();
-    assert_eq!(error_kind(cluster.reassign(None, true)), Why::NoReassignmentInProgress);
+    assert_eq!(error_kind(cluster.reassign(None, true)), ControllerErrorKind::NoReassignmentInProgress);
     cluster.reassign(Some(&[4, 3]), true).unwrap();
     cluster.reassign(Some(&[3, 4]), true).unwrap();
     assert_eq!(cluster.replicas(key), [3, 4, 1, 2]);
@@ -92,7 +92,10 @@ fn a_reassignment_without_new_replicas_completes_immediately() {
     let (mut cluster, key) = with_four_brokers();
     cluster.reassign(Some(&[3, 1, 2]), false).unwrap();
     assert_eq!((cluster.replicas(key), cluster.state(key).reassignment.clone()), (vec![3, 1, 2], None));
-    assert_eq!(error_kind(cluster.reassign(Some(&[3]), false)), Why::InvalidReplicationFactor);
+    assert_eq!(
+        error_kind(cluster.reassign(Some(&[3]), false)),
+        ControllerErrorKind::InvalidReplicationFactor
+    );
     cluster.reassign(Some(&[3]), true).unwrap();
     assert_eq!((cluster.replicas(key), cluster.leader_and_isr(key)), (vec![3], (Some(3), vec![3])));
 }
@@ -110,9 +113,9 @@ fn old_replicas_stay_while_a_target_replica_lags_or_the_isr_is_too_small() {
     cluster.reassign(Some(&[1, 3]), true).unwrap();
     assert_eq!(cluster.replicas(key), [1, 3, 2], "broker 3 is live but lagging");
     cluster.fence(&registration(3, 1), &[1, 2]);
-    assert_eq!(finish_moves(cluster.cx()), [], "the ISR would be below min.insync.replicas");
+    assert_eq!(complete_reassignments(cluster.cx()), [], "the ISR would be below min.insync.replicas");
     cluster.apply(&[set("1")]);
-    let records = finish_moves(cluster.cx());
+    let records = complete_reassignments(cluster.cx());
     cluster.apply(&records);
     assert_eq!((cluster.replicas(key), cluster.leader_and_isr(key)), (vec![1, 3], (Some(1), vec![1])));
 }
@@ -121,12 +124,22 @@ fn old_replicas_stay_while_a_target_replica_lags_or_the_isr_is_too_small() {
 fn invalid_replica_lists_are_rejected() {
     let (mut cluster, key) = with_four_brokers();
     for wrong in [&[][..], &[1, 1, 2], &[1, 2, 9]] {
-        assert_eq!(error_kind(cluster.reassign(Some(wrong), true)), Why::InvalidReplicaAssignment);
+        assert_eq!(
+            error_kind(cluster.reassign(Some(wrong), true)),
+            ControllerErrorKind::InvalidReplicaAssignment
+        );
     }
-    let request = |index| Reassign { topic: "t".into(), index, replicas: Some(nodes(&[4])) };
+    let request = |index| ReassignPartition { topic: "t".into(), index, replicas: Some(nodes(&[4])) };
     let twice = reassign(cluster.cx(), &[request(0), request(0), request(1)], true);
-    let kinds: Vec<Why> = twice.replies.into_iter().map(error_kind).collect();
-    assert_eq!(kinds, [Why::InvalidRequest, Why::InvalidRequest, Why::UnknownTopicOrPartition]);
+    let kinds: Vec<ControllerErrorKind> = twice.replies.into_iter().map(error_kind).collect();
+    assert_eq!(
+        kinds,
+        [
+            ControllerErrorKind::InvalidRequest,
+            ControllerErrorKind::InvalidRequest,
+            ControllerErrorKind::UnknownTopicOrPartition
+        ]
+    );
     assert_eq!((twice.records, cluster.replicas(key)), (Vec::new(), vec![1, 2, 3]));
 }
 
@@ -157,10 +170,16 @@ fn an_internal_topic_gains_replicas_one_partition_at_a_time_as_brokers_join() {
 fn a_requested_preferred_election_takes_effect_immediately() {
     let (mut cluster, key) = with_four_brokers();
     let elect = |cluster: &Cluster, index| elect_preferred(cluster.cx(), &[("t".into(), index)]);
-    assert_eq!(error_kind(elect(&cluster, 0).replies.remove(0)), Why::ElectionNotNeeded);
-    assert_eq!(error_kind(elect(&cluster, 1).replies.remove(0)), Why::UnknownTopicOrPartition);
+    assert_eq!(error_kind(elect(&cluster, 0).replies.remove(0)), ControllerErrorKind::ElectionNotNeeded);
+    assert_eq!(
+        error_kind(elect(&cluster, 1).replies.remove(0)),
+        ControllerErrorKind::UnknownTopicOrPartition
+    );
     cluster.fence(&registration(1, 1), &[2, 3]);
-    assert_eq!(error_kind(elect(&cluster, 0).replies.remove(0)), Why::PreferredLeaderNotAvailable);
+    assert_eq!(
+        error_kind(elect(&cluster, 0).replies.remove(0)),
+        ControllerErrorKind::PreferredLeaderNotAvailable
+    );
     cluster.register(&registration(1, 2), false);
     cluster.in_sync(key, &[1, 2, 3]);
     let decision = elect(&cluster, 0);

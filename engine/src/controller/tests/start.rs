@@ -2,16 +2,16 @@ use super::*;
 use crate::base::{CoreId, LeaderEpoch};
 use crate::metadata::{Broker, Endpoint};
 
-fn a_start() -> Start {
+fn a_start() -> BrokerStart {
     let endpoint = Endpoint { name: "PLAINTEXT".into(), host: "127.0.0.1".into(), port: 9092 };
-    Start {
+    BrokerStart {
         cluster: Uuid::from_u128(5),
         broker: Broker { rack: None, endpoints: vec![endpoint] },
         unclean: false,
     }
 }
 
-fn started(cluster: &mut Cluster, start: &Start) -> usize {
+fn started(cluster: &mut Cluster, start: &BrokerStart) -> usize {
     let records = start_records(cluster.cx(), start);
     cluster.apply(&records);
     records.len()
@@ -23,7 +23,7 @@ fn the_first_start_creates_the_cluster_and_an_unchanged_restart_writes_nothing()
     assert_eq!(started(&mut cluster, &a_start()), 2);
     assert_eq!(cluster.image.cluster(), Some(Uuid::from_u128(5)));
     cluster.create_named("t", 4);
-    assert_eq!(started(&mut cluster, &Start { cluster: Uuid::from_u128(6), ..a_start() }), 0);
+    assert_eq!(started(&mut cluster, &BrokerStart { cluster: Uuid::from_u128(6), ..a_start() }), 0);
     let mut moved = a_start();
     moved.broker.endpoints[0].port = 9093;
     assert_eq!(started(&mut cluster, &moved), 1);
@@ -69,7 +69,7 @@ fn an_unclean_start_raises_the_epochs_of_relaxed_topics_only() {
     let configs = vec![("flush.messages".to_owned(), Some("1000".to_owned()))];
     cluster.create_one(CreateTopic { configs, ..topic_request("relaxed", 2) }).unwrap();
     started(&mut cluster, &a_start());
-    assert_eq!(started(&mut cluster, &Start { unclean: true, ..a_start() }), 2);
+    assert_eq!(started(&mut cluster, &BrokerStart { unclean: true, ..a_start() }), 2);
     let epochs = |name: &str| -> Vec<LeaderEpoch> {
         cluster.image.topic(name).unwrap().partitions.iter().map(|p| p.leader_epoch).collect()
     };

@@ -26,7 +26,7 @@ fn counts_of_minus_one_are_the_brokers_defaults() {
     assert_eq!(cluster.create_one(CreateTopic::with_defaults("t")).unwrap().partitions, 4);
     let mut cluster = Cluster::new(&[("default.replication.factor", "3")]);
     let reply = cluster.create_one(CreateTopic::with_defaults("t"));
-    assert_eq!(error_kind(reply), Why::InvalidReplicationFactor);
+    assert_eq!(error_kind(reply), ControllerErrorKind::InvalidReplicationFactor);
     let explicit = CreateTopic { replication_factor: 1, ..CreateTopic::with_defaults("t") };
     cluster.create_one(explicit).unwrap();
 }
@@ -43,9 +43,16 @@ fn names_follow_kafkas_rule() {
     let mut cluster = Cluster::new(&[]);
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a b", "a/b", "../../etc", "ä", "a\0", "a:b", long.as_str()] {
-        assert_eq!(error_kind(cluster.create_one(topic_request(name, 1))), Why::InvalidTopic, "{name:?}");
+        assert_eq!(
+            error_kind(cluster.create_one(topic_request(name, 1))),
+            ControllerErrorKind::InvalidTopic,
+            "{name:?}"
+        );
     }
-    assert_eq!(error_kind(cluster.create_one(topic_request("__cluster_metadata", 1))), Why::InvalidRequest);
+    assert_eq!(
+        error_kind(cluster.create_one(topic_request("__cluster_metadata", 1))),
+        ControllerErrorKind::InvalidRequest
+    );
     for name in ["a", "...", "A.b-C_9", &long[..249]] {
         cluster.create_one(topic_request(name, 1)).unwrap();
     }
@@ -55,8 +62,11 @@ fn names_follow_kafkas_rule() {
 fn duplicate_and_colliding_topic_names_are_rejected() {
     let mut cluster = Cluster::new(&[]);
     cluster.create_named("a.b", 1);
-    assert_eq!(error_kind(cluster.create_one(topic_request("a.b", 1))), Why::TopicAlreadyExists);
-    assert_eq!(error_kind(cluster.create_one(topic_request("a_b", 1))), Why::InvalidTopic);
+    assert_eq!(
+        error_kind(cluster.create_one(topic_request("a.b", 1))),
+        ControllerErrorKind::TopicAlreadyExists
+    );
+    assert_eq!(error_kind(cluster.create_one(topic_request("a_b", 1))), ControllerErrorKind::InvalidTopic);
     let replies = cluster.create(&[
         topic_request("c.d", 1),
         topic_request("c_d", 1),
@@ -64,9 +74,9 @@ fn duplicate_and_colliding_topic_names_are_rejected() {
         topic_request("e", 2),
         topic_request("f", 1),
     ]);
-    let kinds: Vec<_> = replies.into_iter().map(|r| r.map(|_| ()).map_err(|e| e.why)).collect();
-    let twice = Err(Why::InvalidRequest);
-    assert_eq!(kinds, [Ok(()), Err(Why::InvalidTopic), twice, twice, Ok(())]);
+    let kinds: Vec<_> = replies.into_iter().map(|r| r.map(|_| ()).map_err(|e| e.kind)).collect();
+    let twice = Err(ControllerErrorKind::InvalidRequest);
+    assert_eq!(kinds, [Ok(()), Err(ControllerErrorKind::InvalidTopic), twice, twice, Ok(())]);
     assert!(cluster.image.topic("e").is_none());
 }
 
@@ -76,21 +86,25 @@ fn impossible_counts_are_refused() {
     for partitions in [0, -2, i32::MIN, 10_001, i32::MAX] {
         assert_eq!(
             error_kind(cluster.create_one(topic_request("t", partitions))),
-            Why::InvalidPartitions,
+            ControllerErrorKind::InvalidPartitions,
             "{partitions}"
         );
     }
     for replicas in [0, -2, 2, i16::MAX] {
         let request = CreateTopic { replication_factor: replicas, ..topic_request("t", 1) };
-        assert_eq!(error_kind(cluster.create_one(request)), Why::InvalidReplicationFactor, "{replicas}");
+        assert_eq!(
+            error_kind(cluster.create_one(request)),
+            ControllerErrorKind::InvalidReplicationFactor,
+            "{replicas}"
+        );
     }
     let replies =
         cluster.create(&[topic_request("a", 10_000), topic_request("b", 10_000), topic_request("c", 1)]);
-    assert_eq!(error_kind(replies.into_iter().next_back().unwrap()), Why::PolicyViolation);
+    assert_eq!(error_kind(replies.into_iter().next_back().unwrap()), ControllerErrorKind::PolicyViolation);
     cluster.create_named("c", 10_000);
     cluster.create_named("d", 10_000);
     assert_eq!(cluster.partitions_per_core(), [PARTITIONS_PER_CORE_MAX; 2]);
-    assert_eq!(error_kind(cluster.create_one(topic_request("e", 1))), Why::PolicyViolation);
+    assert_eq!(error_kind(cluster.create_one(topic_request("e", 1))), ControllerErrorKind::PolicyViolation);
 }
 
 #[test]
@@ -111,10 +125,10 @@ fn assignments_must_name_this_broker_for_each_partition_once() {
     ];
     for assignments in bad {
         let reply = cluster.create_one(assigned(assignments));
-        assert_eq!(error_kind(reply), Why::InvalidReplicaAssignment, "{assignments:?}");
+        assert_eq!(error_kind(reply), ControllerErrorKind::InvalidReplicaAssignment, "{assignments:?}");
     }
     let both = CreateTopic { partitions: 1, ..assigned(&[(0, &[node])]) };
-    assert_eq!(error_kind(cluster.create_one(both)), Why::InvalidRequest);
+    assert_eq!(error_kind(cluster.create_one(both)), ControllerErrorKind::InvalidRequest);
     let created = cluster.create_one(assigned(&[(1, &[node]), (0, &[node])])).unwrap();
     assert_eq!(created.partitions, 2);
 }
@@ -130,7 +144,7 @@ fn a_topic_with_invalid_settings_is_rejected() {
     for (name, value, message) in cases {
         let configs = vec![(name.to_owned(), value.map(str::to_owned))];
         let refused = cluster.create_one(CreateTopic { configs, ..topic_request("t", 1) }).unwrap_err();
-        assert_eq!(refused.why, Why::InvalidConfig);
+        assert_eq!(refused.kind, ControllerErrorKind::InvalidConfig);
         assert!(refused.message.contains(message), "{refused}");
     }
     assert_eq!(cluster.image.topics().len(), 0);
@@ -145,7 +159,7 @@ fn validate_only_returns_the_same_responses_without_records() {
     assert_eq!(decision.records, []);
     let created = decision.replies[0].as_ref().unwrap();
     assert_eq!((created.partitions, created.id), (3, TopicId::ZERO));
-    assert_eq!(decision.replies[1].as_ref().unwrap_err().why, Why::InvalidTopic);
+    assert_eq!(decision.replies[1].as_ref().unwrap_err().kind, ControllerErrorKind::InvalidTopic);
 }
 
 #[test]
@@ -162,15 +176,15 @@ fn topics_are_deleted_by_name_or_id_once() {
     ];
     let decision = delete_topics(cluster.cx(), &requests);
     cluster.apply(&decision.records);
-    let kinds: Vec<_> = decision.replies.into_iter().map(|r| r.map(|t| t.name).map_err(|e| e.why)).collect();
+    let kinds: Vec<_> = decision.replies.into_iter().map(|r| r.map(|t| t.name).map_err(|e| e.kind)).collect();
     assert_eq!(
         kinds,
         [
             Ok("a".to_owned()),
-            Err(Why::InvalidRequest),
+            Err(ControllerErrorKind::InvalidRequest),
             Ok("b".to_owned()),
-            Err(Why::UnknownTopicOrPartition),
-            Err(Why::UnknownTopicId),
+            Err(ControllerErrorKind::UnknownTopicOrPartition),
+            Err(ControllerErrorKind::UnknownTopicId),
         ]
     );
     assert_eq!(cluster.image.topics().len(), 0);
@@ -197,7 +211,7 @@ fn duplicate_deletions_are_separated_and_reported_once() {
         name("a"),
         none(),
     ];
-    let (once, repeated) = part_repeated(cluster.cx().image, requests.into());
+    let (once, repeated) = split_duplicates(cluster.cx().image, requests.into());
     assert_eq!(once, [name("gone"), name("c")]);
     assert_eq!(repeated, [name("a"), name("b"), none()]);
 }
@@ -208,5 +222,8 @@ fn deleting_can_be_disabled() {
     cluster.create_named("a", 1);
     let decision = delete_topics(cluster.cx(), &[DeleteTopic::Name("a".into())]);
     assert_eq!(decision.records, []);
-    assert_eq!(error_kind(decision.replies.into_iter().next().unwrap()), Why::TopicDeletionDisabled);
+    assert_eq!(
+        error_kind(decision.replies.into_iter().next().unwrap()),
+        ControllerErrorKind::TopicDeletionDisabled
+    );
 }

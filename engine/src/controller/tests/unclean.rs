@@ -6,12 +6,12 @@ use crate::controller::tests::membership::registration;
 use crate::metadata::{BrokerSession, PartitionState};
 
 /// The reachable brokers and the log ends that they report.
-struct Reachable<'a>(&'a [i32], &'a [(i32, Reach)]);
+struct Reachable<'a>(&'a [i32], &'a [(i32, EpochAndLogEnd)]);
 
 impl Reachable<'_> {
-    fn decide<T>(&self, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
+    fn decide<T>(&self, decide: impl FnOnce(UncleanElectionInput<'_>) -> T) -> T {
         let reach = |_, node: NodeId| self.1.iter().find(|(id, _)| *id == node.0).map(|(_, reach)| *reach);
-        decide(Survivors { is_there: &|node| self.0.contains(&node.0), reach: &reach })
+        decide(UncleanElectionInput { is_available: &|node| self.0.contains(&node.0), log_end: &reach })
     }
 }
 
@@ -32,7 +32,7 @@ impl Cluster {
         &mut self,
         requests: &[(&str, i32)],
         reachable: &Reachable<'_>,
-    ) -> (Vec<Result<(), Refused>>, Vec<Loss>) {
+    ) -> (Vec<Result<(), ControllerError>>, Vec<UncleanElectionResult>) {
         let requests: Vec<_> = requests.iter().map(|(name, index)| ((*name).into(), *index)).collect();
         let (decision, losses) = reachable.decide(|survivors| elect_unclean(self.cx(), &requests, survivors));
         self.apply(&decision.records);
@@ -40,7 +40,7 @@ impl Cluster {
     }
 }
 
-fn reach(epoch: i32, end: i64) -> Reach {
+fn reach(epoch: i32, end: i64) -> EpochAndLogEnd {
     (LeaderEpoch(epoch), Offset(end))
 }
 
@@ -50,13 +50,20 @@ fn a_requested_unclean_election_makes_a_survivor_the_only_isr_member() {
     let before = cluster.state(key).leader_epoch;
     let (replies, losses) =
         cluster.request_election(&[("t", 0), ("t", 0), ("t", 7)], &Reachable(&[2, 3], &[]));
-    let replies: Vec<_> = replies.into_iter().map(|reply| reply.map_err(|refused| refused.why)).collect();
-    assert_eq!(replies, [Ok(()), Err(Why::ElectionNotNeeded), Err(Why::UnknownTopicOrPartition)]);
+    let replies: Vec<_> = replies.into_iter().map(|reply| reply.map_err(|refused| refused.kind)).collect();
+    assert_eq!(
+        replies,
+        [
+            Ok(()),
+            Err(ControllerErrorKind::ElectionNotNeeded),
+            Err(ControllerErrorKind::UnknownTopicOrPartition)
+        ]
+    );
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]), "assignment order breaks the tie");
     let state = cluster.state(key);
     assert!(state.leader_epoch > before);
     assert_eq!(state.unclean_epoch, Some(state.leader_epoch), "the unclean epoch is recorded");
-    assert_eq!((losses.len(), &losses[0].in_sync[..]), (1, &[NodeId(1)][..]));
+    assert_eq!((losses.len(), &losses[0].previous_isr[..]), (1, &[NodeId(1)][..]));
     // The former ISR member returns as a follower.
     cluster.register(&registration(1, 2), false);
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]));
@@ -78,7 +85,7 @@ fn the_replica_leads_whose_log_goes_furthest() {
         let (mut cluster, key) = Cluster::leaderless();
         let (_, losses) = cluster.request_election(&[("t", 0)], &Reachable(&[2, 3], log_ends));
         assert_eq!(cluster.leader_and_isr(key), (Some(leader), vec![leader]), "{log_ends:?}");
-        assert!(losses[0].reach.is_some());
+        assert!(losses[0].log_end.is_some());
     }
 }
 
@@ -88,7 +95,10 @@ fn nobody_leads_who_is_fenced_out_of_reach_or_to_give_the_partition_up() {
     cluster.fence(&registration(2, 2), &[3]);
     let none_left = |cluster: &mut Cluster, reachable: &[i32]| {
         let (mut replies, losses) = cluster.request_election(&[("t", 0)], &Reachable(reachable, &[]));
-        assert_eq!((error_kind(replies.remove(0)), losses), (Why::EligibleLeadersNotAvailable, vec![]));
+        assert_eq!(
+            (error_kind(replies.remove(0)), losses),
+            (ControllerErrorKind::EligibleLeadersNotAvailable, vec![])
+        );
     };
     // Broker 2 is fenced and broker 3 is unreachable.
     none_left(&mut cluster, &[2]);
@@ -114,7 +124,7 @@ fn a_requested_unclean_election_prefers_a_live_isr_member() {
     assert_eq!(cluster.leader_and_isr(key), (Some(3), vec![3]));
     assert_eq!(cluster.state(key).unclean_epoch, None);
     let (mut replies, _) = cluster.request_election(&[("t", 0)], &Reachable(&[3], &[]));
-    assert_eq!(error_kind(replies.remove(0)), Why::ElectionNotNeeded);
+    assert_eq!(error_kind(replies.remove(0)), ControllerErrorKind::ElectionNotNeeded);
 }
 
 #[test]
@@ -123,7 +133,7 @@ fn an_automatic_unclean_election_needs_the_setting_and_a_lost_isr() {
     let leaderless = |cluster: &Cluster, allows: bool, lost: &[i32], available: &[i32]| {
         let (is_lost, is_available) =
             (|node: NodeId| lost.contains(&node.0), |node: NodeId| available.contains(&node.0));
-        uncleanly(&cluster.image, |_| allows, is_lost, is_available)
+        automatic_unclean_candidates(&cluster.image, |_| allows, is_lost, is_available)
     };
     assert_eq!(leaderless(&cluster, false, &[1], &[2, 3]), []);
     assert_eq!(leaderless(&cluster, true, &[], &[2, 3]), [], "the ISR member may still return");

@@ -24,9 +24,9 @@ fn next(cluster: &Cluster, voters: &[i32], ready: &[i32], lost: &[i32]) -> Optio
     let is_among = |nodes: &[i32], node: NodeId| nodes.contains(&node.0);
     let now = (&keys(voters)[..], NodeId(1));
     let candidate = |node| match node {
-        NodeId(9) => Candidate::Never,
-        node if is_among(ready, node) => Candidate::Ready,
-        _ => Candidate::Later,
+        NodeId(9) => VoterReadiness::Disabled,
+        node if is_among(ready, node) => VoterReadiness::Ready,
+        _ => VoterReadiness::NotReady,
     };
     next_voters(&cluster.image, now, candidate, |node| is_among(lost, node))
 }

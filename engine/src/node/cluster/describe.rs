@@ -4,52 +4,53 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::word::{Described, Word};
+use super::rpc_message::{QuorumDescription, RpcMessage};
 use crate::base::NodeId;
 use crate::io::Runtime;
 use crate::metadata::VoterSet;
 use crate::node::core::Core;
-use crate::quorum::Role;
+use crate::quorum::RaftRole;
 
 /// A controller that has not responded by then is down, or too old to support the request.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Core<R> {
     /// Returns the active controller and its view of the quorum, or `None` if it is unreachable. Call it on core 0.
-    pub(crate) async fn describe_quorum(self: Rc<Self>) -> Option<(NodeId, Described)> {
+    pub(crate) async fn describe_quorum(self: Rc<Self>) -> Option<(NodeId, QuorumDescription)> {
         let (control, own) = (self.control(), self.node.id);
         let leader = control.leader()?;
         if leader == own {
-            return Some((own, self.described_here()?));
+            return Some((own, self.local_quorum_description()?));
         }
-        let request_id = control.questions.get() + 1;
-        control.questions.set(request_id);
-        self.peers.send(leader, Word::Describe { question: request_id }.encode()).ok()?;
-        control.described.borrow_mut().insert(request_id, None);
-        let deadline = self.monotonic().after(ANSWERED_WITHIN);
+        let request_id = control.last_request_id.get() + 1;
+        control.last_request_id.set(request_id);
+        self.peers.send(leader, RpcMessage::DescribeQuorum { request_id }.encode()).ok()?;
+        control.pending_describes.borrow_mut().insert(request_id, None);
+        let deadline = self.monotonic().after(RESPONSE_TIMEOUT);
         loop {
-            let changed = control.news.wait();
-            let has_response = control.described.borrow().get(&request_id).is_some_and(Option::is_some);
+            let changed = control.changed.wait();
+            let has_response =
+                control.pending_describes.borrow().get(&request_id).is_some_and(Option::is_some);
             let now = self.monotonic();
             if has_response || now >= deadline {
                 break;
             }
-            self.within(deadline.since(now), changed).await;
+            self.wait_at_most(deadline.since(now), changed).await;
         }
-        let description = control.described.borrow_mut().remove(&request_id).flatten();
+        let description = control.pending_describes.borrow_mut().remove(&request_id).flatten();
         description.map(|quorum| (leader, quorum))
     }
 
     /// Describes the quorum if this broker is the active controller.
-    pub(super) fn described_here(&self) -> Option<Described> {
+    pub(super) fn local_quorum_description(&self) -> Option<QuorumDescription> {
         let (status, voters) = self.control().quorum();
-        let status = status.filter(|status| status.role == Role::Leader)?;
+        let status = status.filter(|status| status.role == RaftRole::Leader)?;
         // During joint consensus, report the outgoing voters, because every commit still needs their majority.
         let effective =
             |set: &VoterSet| if set.is_joint() { set.outgoing.clone() } else { set.voters.clone() };
         let voters = self.catalog().image().voters().map_or(voters, effective).into_iter();
         let end = |id| status.voters.iter().find(|voter| voter.id == id).map_or(0, |voter| voter.end);
-        Some(Described {
+        Some(QuorumDescription {
             term: status.term,
             committed: status.committed,
             voters: voters.map(|voter| (voter, end(voter.voter()))).collect(),
@@ -57,10 +58,10 @@ impl<R: Runtime> Core<R> {
         })
     }
 
-    pub(super) fn take_description(&self, request_id: u64, quorum: Described) {
-        if let Some(slot) = self.control().described.borrow_mut().get_mut(&request_id) {
+    pub(super) fn handle_describe_quorum_response(&self, request_id: u64, quorum: QuorumDescription) {
+        if let Some(slot) = self.control().pending_describes.borrow_mut().get_mut(&request_id) {
             *slot = Some(quorum);
         }
-        self.control().news.notify();
+        self.control().changed.notify();
     }
 }

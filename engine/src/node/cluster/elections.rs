@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::changed::Cause;
+use super::change_log::ChangeCause;
 use crate::base::{Instant, NodeId, PartitionKey};
 use crate::controller::{ElectionInput, elect_longest_log, pending_elections};
 use crate::io::Runtime;
@@ -25,7 +25,7 @@ impl<R: Runtime> Core<R> {
         // The partitions are scanned again only when the metadata or the set of available brokers changes.
         let mut scanned = None;
         loop {
-            let metadata_applied = self.followed.wait();
+            let metadata_applied = self.metadata_applied.wait();
             if self.leads_quorum() {
                 let image = self.catalog().image().clone();
                 let brokers = image.brokers().map(|(node, _)| node);
@@ -43,12 +43,12 @@ impl<R: Runtime> Core<R> {
             } else {
                 (deadlines, scanned) = Default::default();
             }
-            self.within(POLL_INTERVAL, metadata_applied).await;
+            self.wait_at_most(POLL_INTERVAL, metadata_applied).await;
         }
     }
 
     fn may_lead(&self, image: &Image, node: NodeId) -> bool {
-        image.is_live(node) && self.may_begin(node)
+        image.is_live(node) && self.can_take_leadership(node)
     }
 
     async fn hold_elections(self: &Rc<Self>, queried: &Image, deadlines: &BTreeMap<PartitionKey, Instant>) {
@@ -57,12 +57,14 @@ impl<R: Runtime> Core<R> {
             deadlines.keys().filter_map(|&key| Some((key, queried.partition(key)?.replicas.clone())));
         let logs = self.query_logs(&replicas.collect::<Vec<_>>()).await;
         let decide = |image: &Image| -> Vec<MetadataRecord> {
-            let peers = self.peers.guests();
+            let peers = self.peers.incoming_brokers();
             let is_same_process = |node| image.incarnation(node) == queried.incarnation(node);
             let elect = |(&key, &deadline): (&PartitionKey, &Instant)| {
                 let input = ElectionInput {
                     report: &|node| logs.get(&(key, node)).copied().filter(|_| is_same_process(node)),
-                    is_connected: &|node| (node == self.node.id || peers.contains(&node)) && !self.ails(node),
+                    is_connected: &|node| {
+                        (node == self.node.id || peers.contains(&node)) && !self.has_failed_disk(node)
+                    },
                     may_lead: &|node| self.may_lead(image, node),
                     is_overdue: began >= deadline,
                 };
@@ -73,7 +75,7 @@ impl<R: Runtime> Core<R> {
         if decide(self.catalog().image()).is_empty() {
             return;
         }
-        let elected = self.change_here(Cause::Unled, |catalog| {
+        let elected = self.change_metadata_on_core_0(ChangeCause::Leaderless, |catalog| {
             let records = decide(catalog.image());
             let at_risk: Vec<_> =
                 records.iter().filter_map(|record| at_risk(catalog.image(), record)).collect();

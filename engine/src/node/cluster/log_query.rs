@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::log_report::LogReports;
-use super::word::{Reaches, Word};
+use super::rpc_message::{PartitionLogEnds, RpcMessage};
 use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
-use crate::controller::{LogReport, Unled};
+use crate::controller::{LogReport, UncleanCandidates};
 use crate::io::Runtime;
 use crate::node::core::Core;
-use crate::peer::Protocols;
+use crate::peer::ProtocolVersions;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -19,7 +19,7 @@ pub(super) type ReplicaLogs = BTreeMap<(PartitionKey, NodeId), LogReport>;
 
 impl<R: Runtime> Core<R> {
     /// Queries the given replicas of each partition. Runs on core 0.
-    pub(super) async fn query_logs(self: &Rc<Self>, replicas: &[Unled]) -> ReplicaLogs {
+    pub(super) async fn query_logs(self: &Rc<Self>, replicas: &[UncleanCandidates]) -> ReplicaLogs {
         let mut by_broker: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
         for (key, nodes) in replicas {
             nodes.iter().for_each(|node| by_broker.entry(*node).or_default().push(*key));
@@ -27,9 +27,9 @@ impl<R: Runtime> Core<R> {
         let local = by_broker.remove(&self.node.id).unwrap_or_default();
         let (control, mut requests) = (self.control(), Vec::new());
         for (node, keys) in by_broker {
-            let request_id = control.questions.get() + 1;
-            control.questions.set(request_id);
-            if self.peers.send(node, Word::Reach { question: request_id, keys }.encode()).is_ok() {
+            let request_id = control.last_request_id.get() + 1;
+            control.last_request_id.set(request_id);
+            if self.peers.send(node, RpcMessage::QueryLogs { request_id, keys }.encode()).is_ok() {
                 control.log_reports.borrow_mut().insert(request_id, None);
                 requests.push((request_id, node));
             }
@@ -37,14 +37,14 @@ impl<R: Runtime> Core<R> {
         let local = self.report_logs(local).await;
         let deadline = self.monotonic().after(RESPONSE_TIMEOUT);
         loop {
-            let changed = control.news.wait();
+            let changed = control.changed.wait();
             let is_pending =
                 requests.iter().any(|(request_id, _)| control.log_reports.borrow()[request_id].is_none());
             let now = self.monotonic();
             if !is_pending || now >= deadline {
                 break;
             }
-            self.within(deadline.since(now), changed).await;
+            self.wait_at_most(deadline.since(now), changed).await;
         }
         let remote = requests.into_iter().filter_map(|(request_id, node)| {
             Some((node, control.log_reports.borrow_mut().remove(&request_id)??))
@@ -54,20 +54,20 @@ impl<R: Runtime> Core<R> {
             .collect()
     }
 
-    pub(super) fn take_log_reports(&self, request_id: u64, reports: LogReports) {
+    pub(super) fn handle_log_reports(&self, request_id: u64, reports: LogReports) {
         if let Some(response) = self.control().log_reports.borrow_mut().get_mut(&request_id) {
             *response = Some(reports);
         }
-        self.control().news.notify();
+        self.control().changed.notify();
     }
 
     /// Accepts the response of an older broker, which reports only where its writable logs end.
-    pub(super) fn take_reaches(&self, request_id: u64, log_ends: Reaches) {
+    pub(super) fn handle_log_ends(&self, request_id: u64, log_ends: PartitionLogEnds) {
         let (leader_epoch, high_watermark) = (LeaderEpoch(i32::MAX), Offset::ZERO);
         let reports = log_ends.into_iter().map(|(key, (last_epoch, log_end))| {
             (key, LogReport { leader_epoch, last_epoch, log_end, high_watermark, is_writable: true })
         });
-        self.take_log_reports(request_id, reports.collect());
+        self.handle_log_reports(request_id, reports.collect());
     }
 
     pub(super) async fn respond_with_logs(
@@ -77,12 +77,12 @@ impl<R: Runtime> Core<R> {
         keys: Vec<PartitionKey>,
     ) {
         let reports = self.report_logs(keys).await;
-        let response = if self.peers.protocol_to((to, CoreId(0))) >= Protocols::REPLICA_RECOVERY {
-            Word::LogReports { question: request_id, reports }
+        let response = if self.peers.protocol_to((to, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY {
+            RpcMessage::LogReports { request_id, reports }
         } else {
             let writable = reports.into_iter().filter(|(_, log)| log.is_writable);
             let log_ends = writable.map(|(key, log)| (key, (log.last_epoch, log.log_end))).collect();
-            Word::Reaches { question: request_id, reaches: log_ends }
+            RpcMessage::LogEnds { request_id, log_ends }
         };
         // The requester times out if the connection is down.
         let _ = self.peers.send(to, response.encode());
@@ -91,7 +91,7 @@ impl<R: Runtime> Core<R> {
     async fn report_logs(self: &Rc<Self>, keys: Vec<PartitionKey>) -> LogReports {
         let (catalog, mut by_core): (_, BTreeMap<_, Vec<PartitionKey>>) = (self.catalog(), BTreeMap::new());
         for key in keys {
-            if let Some(state) = catalog.image().partition(key).filter(|state| self.node.holds(state)) {
+            if let Some(state) = catalog.image().partition(key).filter(|state| self.node.has_replica(state)) {
                 by_core.entry(self.node.core_of(state)).or_default().push(key);
             }
         }
@@ -106,13 +106,13 @@ impl<R: Runtime> Core<R> {
     }
 
     fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
-        let ends = self.shard.replica_ends(key)?;
+        let ends = self.shard.replica_offsets(key)?;
         Some(LogReport {
             leader_epoch: self.shard.leader_epoch(key)?,
             last_epoch: ends.last_epoch,
             log_end: ends.log_end,
             high_watermark: self.shard.committed_end(key),
-            is_writable: !self.shard.is_fenced(key) && !self.shard.has_failed_file(key),
+            is_writable: !self.shard.is_quarantined(key) && !self.shard.has_failed_file(key),
         })
     }
 }

@@ -19,8 +19,8 @@ use crate::metadata::bytes::{Reader, put_string};
 use crate::metadata::storage::{decode_snapshot, encode_snapshot};
 use crate::metadata::{Ballot, Image, ReplicaKey, SNAPSHOT_BYTES_MAX, decode_ballot, encode_ballot};
 use crate::node::core::Core;
-use crate::peer::{Guest, PART_BYTES_MAX};
-use crate::quorum::Member;
+use crate::peer::{ConnectingBroker, PART_BYTES_MAX};
+use crate::quorum::QuorumMember;
 
 const REQUEST: u8 = 28;
 const REDIRECT: u8 = 29;
@@ -82,7 +82,7 @@ impl<R: Runtime> Core<R> {
     /// Serves a probe connection. Most probes close it right after the handshake, without a request.
     pub(in crate::node) async fn serve_metadata_copy(
         self: &Rc<Self>,
-        peer: &Guest,
+        peer: &ConnectingBroker,
         link: &impl Link,
     ) -> Option<()> {
         let control = self.control.as_ref()?;
@@ -91,7 +91,7 @@ impl<R: Runtime> Core<R> {
         let copy = match r.u8().ok()? {
             REQUEST => self.metadata_copy(ReplicaKey { node: peer.node, directory: peer.directory }).await,
             REQUEST_NEWER => {
-                let image = control.look(|member| member.certain().clone()).await;
+                let image = control.with_member(|member| member.durable_image().clone()).await;
                 if image.position().index <= r.u64().ok()? {
                     return None;
                 }
@@ -129,21 +129,25 @@ impl<R: Runtime> Core<R> {
             // An entry that commits without the requester supersedes every vote and acknowledgement that the requester
             // forgot.
             let (proposed, settled) = self.with_voter(|voter| voter.propose(&[])).await?;
-            self.note_failure(settled);
+            self.log_voter_error(settled);
             let position = proposed.ok()?;
-            self.until_known(position.index, self.monotonic().after(BARRIER_TIMEOUT)).await.then_some(())?;
+            self.wait_for_metadata_index(position.index, self.monotonic().after(BARRIER_TIMEOUT))
+                .await
+                .then_some(())?;
             barrier = Some(position);
         }
-        let copy = |member: &Member<R::Disk>| {
-            let Member::Voter(voter) = member else { return None };
+        let copy = |member: &QuorumMember<R::Disk>| {
+            let QuorumMember::Voter(voter) = member else { return None };
             let term = voter.status().term;
             let image = match barrier {
                 Some(barrier) => (barrier.term == term).then(|| voter.image().clone())?,
-                None => voter.newest().ok().filter(|newest| newest.voters() == voter.image().voters())?,
+                None => {
+                    voter.log_end_image().ok().filter(|newest| newest.voters() == voter.image().voters())?
+                }
             };
             let ballot = Ballot { term, vote: Some(own.voter()), committed: image.position().index };
             Some(MetadataCopy { image, ballot, voters: voter.voters().to_vec() })
         };
-        control.look(copy).await
+        control.with_member(copy).await
     }
 }

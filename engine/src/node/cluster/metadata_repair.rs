@@ -11,17 +11,20 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 
 use super::metadata_copy::{CopyResponse, MetadataCopy, request_copy};
-use super::word::Word;
+use super::rpc_message::RpcMessage;
 use crate::base::{CoreId, LogRateLimiter};
 use crate::io::{Address, BLOCK, Disk, Link, Network, Runtime};
 use crate::metadata::{
     OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, has_journals, replace_metadata,
 };
-use crate::node::peers::dial::GREETED_WITHIN;
-use crate::node::peers::greet::{answer, greet};
-use crate::node::peers::post::PeerSetup;
+use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
+use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
+use crate::node::peers::queues::PeerSetup;
 use crate::node::start::setup::Setup;
-use crate::peer::{Answering, Dialling, Frame, Guest, Myself, Protocols, Refusal, Whom};
+use crate::peer::{
+    ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
+    PeerFrame, ProtocolVersions,
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -40,7 +43,7 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     disk: &R::Disk,
     network: &N,
     (setup, peers): (&Setup, &PeerSetup),
-    myself: Myself,
+    myself: LocalBroker,
 ) -> Result<(), OpenError> {
     let error = match verify(disk, setup, peers).await {
         Err(error) if error.is_corruption() => error,
@@ -83,7 +86,7 @@ struct Repair<'a, R, N> {
     network: &'a N,
     setup: &'a Setup,
     peers: &'a PeerSetup,
-    myself: Myself,
+    myself: LocalBroker,
     sources: RefCell<Vec<Address>>,
 }
 
@@ -99,7 +102,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         };
         // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
         // voter.
-        let myself = Myself { cluster, ..self.myself };
+        let myself = LocalBroker { cluster, ..self.myself };
         let mut reported = self.runtime.monotonic();
         loop {
             let sources = self.sources.borrow().clone();
@@ -139,12 +142,16 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
         }
     }
 
-    async fn request(&self, myself: &Myself, address: &Address) -> Option<CopyResponse> {
-        let (target, secret) = (Whom { node: None, core: CoreId(0) }, self.peers.secret.clone());
-        let initiator = Dialling::new(myself, secret, CoreId(0), 0, target, self.runtime.random_id());
-        let (link, remote) =
-            self.runtime.limited(GREETED_WITHIN, greet(self.network, address, initiator)).await?.ok()?;
-        if remote.protocol < Protocols::REPLICA_RECOVERY {
+    async fn request(&self, myself: &LocalBroker, address: &Address) -> Option<CopyResponse> {
+        let (target, secret) = (DialTarget { node: None, core: CoreId(0) }, self.peers.secret.clone());
+        let initiator =
+            OutboundHandshake::new(myself, secret, CoreId(0), 0, target, self.runtime.random_id());
+        let (link, remote) = self
+            .runtime
+            .limited(HANDSHAKE_TIMEOUT, initiate_handshake(self.network, address, initiator))
+            .await?
+            .ok()?;
+        if remote.protocol < ProtocolVersions::REPLICA_RECOVERY {
             return None;
         }
         request_copy(self.runtime, &link).await
@@ -165,17 +172,24 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             let announced = async {
                 // A broker without a cluster would take this directory for an empty one, and found a new cluster with
                 // it.
-                let screen = async |peer: &Guest| peer.cluster.is_none().then_some(Refusal::Starting);
+                let screen = async |peer: &ConnectingBroker| {
+                    peer.cluster.is_none().then_some(HandshakeRefusal::Starting)
+                };
                 let (acceptor, own) =
-                    (Answering::new(self.runtime.random_id()), (&self.myself, &self.peers.secret));
-                answer(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic()).await?;
+                    (InboundHandshake::new(self.runtime.random_id()), (&self.myself, &self.peers.secret));
+                accept_handshake(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic())
+                    .await?;
                 loop {
-                    if let Frame::Part { bytes, .. } = Frame::decode(&link.receive(BLOCK).await.ok()?).ok()? {
-                        return Word::decode(&Bytes::copy_from_slice(bytes)).ok();
+                    if let PeerFrame::Part { bytes, .. } =
+                        PeerFrame::decode(&link.receive(BLOCK).await.ok()?).ok()?
+                    {
+                        return RpcMessage::decode(&Bytes::copy_from_slice(bytes)).ok();
                     }
                 }
             };
-            if let Some(Some(Word::Here(address))) = self.runtime.limited(GREETED_WITHIN, announced).await {
+            if let Some(Some(RpcMessage::AnnounceAddress(address))) =
+                self.runtime.limited(HANDSHAKE_TIMEOUT, announced).await
+            {
                 self.add_source(address);
             }
         }

@@ -27,29 +27,29 @@
 //!
 //! A standalone broker is a quorum of one. It uses the same code, but does not start the background tasks.
 
-mod ailing;
-pub(in crate::node) mod changed;
+pub(crate) mod bootstrap;
+pub(in crate::node) mod change_log;
 mod describe;
+mod disk_health;
 mod elections;
-pub(crate) mod founding;
-pub(in crate::node) mod hearing;
+pub(crate) mod liveness;
 mod log_query;
 pub(in crate::node) mod log_report;
 mod metadata_copy;
 mod metadata_repair;
-pub(in crate::node) mod news;
+pub(in crate::node) mod metadata_response;
 mod observe;
-pub(crate) mod presence;
 pub(crate) mod propose;
+pub(crate) mod raft_driver;
+pub(in crate::node) mod raft_inbox;
 mod reachability;
 mod reconnects;
 mod rollback;
 pub(in crate::node) mod rollback_evidence;
 mod rpc_codec;
+pub(crate) mod rpc_message;
 mod sole_voter;
 mod unclean;
 mod unflushed;
 mod upgrade;
-pub(crate) mod voice;
 mod voters;
-pub(crate) mod word;

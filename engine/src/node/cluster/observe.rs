@@ -8,39 +8,39 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::news::Written;
+use super::metadata_response::EncodedMetadataResponse;
 use super::reconnects::Reconnects;
 use super::rollback::{accepts_snapshot, notify_diverged};
-use super::word::Word;
+use super::rpc_message::RpcMessage;
 use crate::base::{CoreId, Instant, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Position;
 use crate::metadata::storage::decode_snapshot;
-use crate::node::control::{Asked, News};
+use crate::node::control::{FetchedMetadata, ObserverProgress};
 use crate::node::core::Core;
-use crate::quorum::{Committed, ELECTION_MAX, Member, NotTaken};
+use crate::quorum::{CommittedMetadata, ELECTION_TIMEOUT_MAX, MetadataCatchUpError, QuorumMember};
 
 /// How long a fetch waits for new metadata before it gets an empty response.
-const ANSWERED_AFTER: Duration = Duration::from_millis(500);
+const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A broker that has not responded by then is down, or cannot reach this broker.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A voter starts fetching after this long without a leader.
-const LEADERLESS_MAX: Duration = ELECTION_MAX.saturating_mul(2);
+const LEADERLESS_MAX: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(2);
 
 /// How often a broker logs that the quorum has no leader.
 const LEADERLESS_REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The pause between attempts while there is no connection.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// An observer that has not fetched for this long is omitted from quorum descriptions.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
+const OBSERVER_TTL: Duration = Duration::from_secs(10);
 
 impl<R: Runtime> Core<R> {
     /// Fetches committed metadata from other brokers until the task is stopped.
-    pub(super) async fn follow_quorum(self: Rc<Self>) {
+    pub(super) async fn run_metadata_fetcher(self: Rc<Self>) {
         let (control, mut last) = (self.control(), None);
         let mut leader_seen_at = self.monotonic();
         let (mut reconnects, mut reported) = (Reconnects::default(), leader_seen_at);
@@ -53,34 +53,34 @@ impl<R: Runtime> Core<R> {
                 self.report_no_quorum();
             }
             let mut reconnected = None;
-            if control.votes() {
+            if control.is_voter() {
                 let numbered = |node| (node, self.peers.connection((node, CoreId(0))));
                 reconnected =
-                    reconnects.next(self.peers.connected().into_iter().map(numbered), &control.voting());
+                    reconnects.next(self.peers.connected().into_iter().map(numbered), &control.voter_nodes());
                 if reconnected.is_none() && now.since(leader_seen_at) < LEADERLESS_MAX {
-                    self.runtime.sleep(ANSWERED_AFTER).await;
+                    self.runtime.sleep(FETCH_WAIT_MAX).await;
                     continue;
                 }
             }
-            let Some(source) = reconnected.or_else(|| self.source(last)) else {
-                self.runtime.sleep(LOOK_EVERY).await;
+            let Some(source) = reconnected.or_else(|| self.next_metadata_source(last)) else {
+                self.runtime.sleep(RETRY_BACKOFF).await;
                 continue;
             };
             last = Some(source);
-            let request_id = control.questions.get() + 1;
-            control.questions.set(request_id);
-            control.told.replace((request_id, None));
-            let after = control.look(|member| member.certain().position()).await;
-            if self.peers.send(source, Word::Follow { question: request_id, after }.encode()).is_err() {
-                self.runtime.sleep(LOOK_EVERY).await;
+            let request_id = control.last_request_id.get() + 1;
+            control.last_request_id.set(request_id);
+            control.pending_fetch.replace((request_id, None));
+            let after = control.with_member(|member| member.durable_image().position()).await;
+            if self.peers.send(source, RpcMessage::FetchMetadata { request_id, after }.encode()).is_err() {
+                self.runtime.sleep(RETRY_BACKOFF).await;
                 continue;
             }
-            match self.until_told(self.monotonic().after(ANSWERED_WITHIN)).await {
+            match self.wait_for_fetched_metadata(self.monotonic().after(RESPONSE_TIMEOUT)).await {
                 Some(response) => {
                     reconnects.complete(source);
-                    self.take_committed(source, response).await;
+                    self.apply_fetched_metadata(source, response).await;
                 }
-                None if control.led_by.get() == Some(source) => control.led_by.set(None),
+                None if control.reported_leader.get() == Some(source) => control.reported_leader.set(None),
                 None => {}
             }
         }
@@ -88,119 +88,124 @@ impl<R: Runtime> Core<R> {
 
     fn report_no_quorum(&self) {
         let ids = |nodes: Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-        let (voters, connected) = (ids(self.control().voting()), ids(self.peers.connected()));
+        let (voters, connected) = (ids(self.control().voter_nodes()), ids(self.peers.connected()));
         let remedy = no_quorum_remedy(self.node.id.0, &voters, &connected);
         tracing::error!(?voters, ?connected, "the metadata quorum has no leader: {remedy}");
     }
 
     /// The broker to fetch from next: the active controller, or else the connected broker after `last`.
-    fn source(&self, last: Option<NodeId>) -> Option<NodeId> {
+    fn next_metadata_source(&self, last: Option<NodeId>) -> Option<NodeId> {
         let connected = self.peers.connected();
         let leader = self
             .control()
-            .led_by
+            .reported_leader
             .get()
-            .filter(|leader| !self.control().votes() && connected.contains(leader));
+            .filter(|leader| !self.control().is_voter() && connected.contains(leader));
         let next = || connected.iter().copied().find(|node| Some(*node) > last);
         leader.or_else(next).or(connected.first().copied())
     }
 
-    async fn until_told(&self, deadline: Instant) -> Option<News> {
+    async fn wait_for_fetched_metadata(&self, deadline: Instant) -> Option<FetchedMetadata> {
         let control = self.control();
         loop {
-            let changed = control.news.wait();
-            let response = control.told.borrow_mut().1.take();
+            let changed = control.changed.wait();
+            let response = control.pending_fetch.borrow_mut().1.take();
             let now = self.monotonic();
             if response.is_some() || now >= deadline {
                 return response;
             }
-            self.within(deadline.since(now), changed).await;
+            self.wait_at_most(deadline.since(now), changed).await;
         }
     }
 
     /// Passes a fetch response to the fetching task. A response to an earlier request is dropped.
-    pub(super) fn take_news(&self, request_id: u64, response: News) {
-        let mut pending = self.control().told.borrow_mut();
+    pub(super) fn handle_fetch_metadata_response(&self, request_id: u64, response: FetchedMetadata) {
+        let mut pending = self.control().pending_fetch.borrow_mut();
         if pending.0 == request_id {
             pending.1 = Some(response);
         }
         drop(pending);
-        self.control().news.notify();
+        self.control().changed.notify();
     }
 
-    async fn take_committed(self: &Rc<Self>, from: NodeId, response: News) {
-        if let Committed::All(bytes) = &response.committed
+    async fn apply_fetched_metadata(self: &Rc<Self>, from: NodeId, response: FetchedMetadata) {
+        if let CommittedMetadata::Snapshot(bytes) = &response.committed
             && !accepts_snapshot(self, || decode_snapshot(bytes).ok().map(|image| image.position()))
         {
-            self.runtime.sleep(ANSWERED_AFTER).await;
+            self.runtime.sleep(FETCH_WAIT_MAX).await;
             return;
         }
         let control = self.control();
-        let mut member = control.take().await;
+        let mut member = control.take_member().await;
         let applied = match &mut member {
-            Member::Voter(voter) => {
-                let applied = voter.learn(response.committed).await;
-                let settled = self.settle_voter(voter).await;
-                if settled.is_ok() && matches!(applied, Ok(()) | Err(NotTaken::Gap { .. })) {
+            QuorumMember::Voter(voter) => {
+                let applied = voter.catch_up(response.committed).await;
+                let settled = self.drive_voter(voter).await;
+                if settled.is_ok() && matches!(applied, Ok(()) | Err(MetadataCatchUpError::Gap { .. })) {
                     control.election_gate.borrow_mut().note_fetched(from);
                 }
-                self.note_failure(settled);
+                self.log_voter_error(settled);
                 // A gap is harmless here: the Raft leader may have delivered the entries first.
-                applied
-                    .or_else(|error| if matches!(error, NotTaken::Gap { .. }) { Ok(()) } else { Err(error) })
+                applied.or_else(|error| {
+                    if matches!(error, MetadataCatchUpError::Gap { .. }) { Ok(()) } else { Err(error) }
+                })
             }
-            Member::Observer(observer) => {
-                let applied = observer.take(response.committed).await;
+            QuorumMember::Observer(observer) => {
+                let applied = observer.apply_committed(response.committed).await;
                 // Track the stall, because a broker that cannot persist metadata never learns of new leaderships.
                 let since =
-                    applied.is_err().then(|| control.behind.get().unwrap_or_else(|| self.monotonic()));
-                control.behind.set(since);
-                control.led_by.set(response.leader.filter(|leader| *leader != self.node.id));
-                control.told_voters.replace(response.voters);
+                    applied.is_err().then(|| control.stalled_since.get().unwrap_or_else(|| self.monotonic()));
+                control.stalled_since.set(since);
+                control.reported_leader.set(response.leader.filter(|leader| *leader != self.node.id));
+                control.reported_voters.replace(response.voters);
                 applied
             }
         };
-        self.give_back(member).await;
+        self.release_member(member).await;
         if let Err(error) = applied {
             if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
                 tracing::error!(suppressed, broker = from.0, %error, "failed to apply metadata fetched from another broker; retrying");
             }
-            self.runtime.sleep(ANSWERED_AFTER).await;
+            self.runtime.sleep(FETCH_WAIT_MAX).await;
         }
     }
 
     /// Serves another broker's fetch of the metadata committed after position `after`.
-    pub(super) async fn tell_committed(self: Rc<Self>, to: NodeId, request_id: u64, after: Position) {
+    pub(super) async fn handle_fetch_metadata(self: Rc<Self>, to: NodeId, request_id: u64, after: Position) {
         let (control, now) = (self.control(), self.monotonic());
-        control.observers.borrow_mut().insert(to, Asked { end: after.index, at: now });
-        let (leader, deadline) = (control.leader(), now.after(ANSWERED_AFTER));
-        while control.known.get() <= after.index && control.leader() == leader && self.monotonic() < deadline
+        control.observers.borrow_mut().insert(to, ObserverProgress { end: after.index, at: now });
+        let (leader, deadline) = (control.leader(), now.after(FETCH_WAIT_MAX));
+        while control.applied_index.get() <= after.index
+            && control.leader() == leader
+            && self.monotonic() < deadline
         {
-            let changed = control.news.wait();
-            self.within(deadline.since(self.monotonic()), changed).await;
+            let changed = control.changed.wait();
+            self.wait_at_most(deadline.since(self.monotonic()), changed).await;
         }
-        if control.look(|member| member.contradicts(after)).await {
+        if control.with_member(|member| member.contradicts(after)).await {
             // A snapshot would silently replace the entries that the requester has committed.
             return notify_diverged(&self, to, after.index);
         }
-        let missing = |member: &Member<R::Disk>| match member.behind(after) {
-            Some(entries) => Committed::Entries(entries),
-            None => Committed::All(control.snapshot.beyond(after, member.certain())),
+        let missing = |member: &QuorumMember<R::Disk>| match member.committed_after(after) {
+            Some(entries) => CommittedMetadata::Entries(entries),
+            None => CommittedMetadata::Snapshot(control.snapshot.newer_than(after, member.durable_image())),
         };
-        let committed = control.look(missing).await;
-        let response = Written::new(request_id, control.leader(), &control.voting(), &committed).message();
+        let committed = control.with_member(missing).await;
+        let response =
+            EncodedMetadataResponse::new(request_id, control.leader(), &control.voter_nodes(), &committed)
+                .into_message();
         // The connection to a new broker may not be open yet. If this times out, that broker fetches elsewhere.
-        let deadline = self.monotonic().after(ANSWERED_AFTER);
+        let deadline = self.monotonic().after(FETCH_WAIT_MAX);
         while self.peers.send_to((to, CoreId(0)), response.clone()).is_err() && self.monotonic() < deadline {
-            self.runtime.sleep(LOOK_EVERY).await;
+            self.runtime.sleep(RETRY_BACKOFF).await;
         }
     }
 
     /// The observers that recently fetched from this broker, each with its last metadata index.
     pub(crate) fn observers(&self) -> Vec<(NodeId, u64)> {
-        let (now, voting) = (self.monotonic(), self.control().voting());
+        let (now, voting) = (self.monotonic(), self.control().voter_nodes());
         let mut observers = self.control().observers.borrow_mut();
-        observers.retain(|node, progress| now.since(progress.at) < FORGOTTEN_AFTER && !voting.contains(node));
+        observers.retain(|node, progress| now.since(progress.at) < OBSERVER_TTL && !voting.contains(node));
         observers.iter().map(|(node, progress)| (*node, progress.end)).collect()
     }
 }

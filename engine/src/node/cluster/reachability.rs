@@ -16,7 +16,7 @@ pub(super) async fn watch_reachability<R: Runtime>(core: Rc<Core<R>>) {
     loop {
         core.runtime.sleep(CHECK_INTERVAL).await;
         let (voters, outgoing, incoming) =
-            (core.control().voting(), core.peers.connected(), core.peers.guests());
+            (core.control().voter_nodes(), core.peers.connected(), core.peers.incoming_brokers());
         // Voters without any connection may be down. Then no other leader is elected, and clients are best served here.
         let one_way =
             voters.iter().filter(|&voter| outgoing.contains(voter) && !incoming.contains(voter)).count();

@@ -13,19 +13,19 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::word::Word;
+use super::rpc_message::RpcMessage;
 use crate::base::{CoreId, NodeId};
 use crate::controller::is_quorum_recovery;
 use crate::io::Runtime;
 use crate::metadata::{MetadataProgress, Position};
-use crate::node::control::Control;
+use crate::node::control::QuorumControl;
 use crate::node::core::Core;
-use crate::peer::Protocols;
+use crate::peer::ProtocolVersions;
 
 /// The pause after each write of `meta/progress`, so that a burst of metadata changes costs few flushes.
 const FLUSH_PAUSE: Duration = Duration::from_millis(250);
 
-fn control<R: Runtime>(core: &Core<R>) -> &Control<R> {
+fn control<R: Runtime>(core: &Core<R>) -> &QuorumControl<R> {
     core.control.as_ref().expect("this runs on core 0")
 }
 
@@ -37,7 +37,7 @@ pub(super) fn load_progress<R: Runtime>(core: &Core<R>) {
 }
 
 fn return_on_connect<R: Runtime>(core: &Core<R>, report: MetadataProgress) {
-    core.peers.progress_greetings.borrow_mut().insert(report.node, Word::Progress(report).encode());
+    core.peers.progress_messages.borrow_mut().insert(report.node, RpcMessage::Progress(report).encode());
 }
 
 /// Reports each new commit index, until the task is stopped. Observers report only to voters, which keeps the traffic
@@ -46,14 +46,14 @@ pub(super) async fn report_progress<R: Runtime>(core: Rc<Core<R>>) {
     let (control, node, incarnation) = (control(&core), core.node.id, core.node.incarnation);
     let mut sent = BTreeMap::new();
     loop {
-        let changed = control.news.wait();
+        let changed = control.changed.wait();
         // Until this incarnation registers, the peers must keep the report of the previous one.
         if core.catalog().image().incarnation(node) == Some(incarnation) {
-            let report = MetadataProgress { node, incarnation, index: control.known.get() };
-            let peers = if control.votes() { core.peers.connected() } else { control.voting() };
+            let report = MetadataProgress { node, incarnation, index: control.applied_index.get() };
+            let peers = if control.is_voter() { core.peers.connected() } else { control.voter_nodes() };
             for peer in peers {
                 let state = (core.peers.connection((peer, CoreId(0))), report.index);
-                if sent.get(&peer) != Some(&state) && send(&core, peer, &Word::Progress(report)) {
+                if sent.get(&peer) != Some(&state) && send(&core, peer, &RpcMessage::Progress(report)) {
                     sent.insert(peer, state);
                 }
             }
@@ -100,13 +100,13 @@ pub(super) fn handle_progress<R: Runtime>(core: &Core<R>, from: NodeId, report: 
 /// On the active controller: notifies a broker that its committed entry at `index` is not in the quorum's log.
 pub(super) fn notify_diverged<R: Runtime>(core: &Core<R>, to: NodeId, index: u64) {
     if control(core).leader() == Some(core.node.id) {
-        send(core, to, &Word::Diverged { index });
+        send(core, to, &RpcMessage::Diverged { index });
     }
 }
 
 /// Records that the active controller contradicts the metadata that is committed here through `index`.
 pub(super) fn handle_diverged<R: Runtime>(core: &Core<R>, controller: NodeId, index: u64) {
-    if index != control(core).known.get() {
+    if index != control(core).applied_index.get() {
         return;
     }
     if !core.node.is_diverged.swap(true, Ordering::Relaxed) {
@@ -129,10 +129,11 @@ pub(super) fn accepts_snapshot<R: Runtime>(
     position: impl FnOnce() -> Option<Position>,
 ) -> bool {
     !core.node.is_diverged.load(Ordering::Relaxed)
-        || position().is_some_and(|position| is_quorum_recovery(control(core).known.get(), position.index))
+        || position()
+            .is_some_and(|position| is_quorum_recovery(control(core).applied_index.get(), position.index))
 }
 
-fn send<R: Runtime>(core: &Core<R>, to: NodeId, message: &Word) -> bool {
-    core.peers.protocol_to((to, CoreId(0))) >= Protocols::REPLICA_RECOVERY
+fn send<R: Runtime>(core: &Core<R>, to: NodeId, message: &RpcMessage) -> bool {
+    core.peers.protocol_to((to, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY
         && core.peers.send(to, message.encode()).is_ok()
 }

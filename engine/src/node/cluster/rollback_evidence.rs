@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::base::Signal;
 use crate::io::{Disk, DiskError};
 use crate::metadata::{MetadataProgress, ProgressFile, StartHistory};
-use crate::node::turns::alone::Alone;
+use crate::node::turns::local_lock::LocalLock;
 
 /// The metadata progress reported by peers, and the rollbacks that it has revealed. It lives on core 0.
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(in crate::node) struct RollbackEvidence {
     file: RefCell<ProgressFile>,
     is_dirty: Cell<bool>,
     changed: Signal,
-    writing: Alone,
+    writing: LocalLock,
 }
 
 impl RollbackEvidence {
@@ -54,7 +54,7 @@ impl RollbackEvidence {
 
     /// Makes all earlier updates durable.
     pub(super) async fn flush<D: Disk>(&self, disk: &D) -> Result<(), DiskError> {
-        let _writing = self.writing.enter().await;
+        let _writing = self.writing.lock().await;
         if !self.is_dirty.replace(false) {
             return Ok(());
         }

@@ -4,19 +4,23 @@ use bytes::Bytes;
 use wire::ErrorCode;
 
 use super::log_report::{put_reports, take_reports};
-use super::news::{NEWS, NO_LEADER, Written};
-use super::word::{Confirm, Confirmed, Described, INITIAL_CAPACITY, REPLICATE, Verdict, Word};
+use super::metadata_response::{EncodedMetadataResponse, FETCH_METADATA_RESPONSE, NO_LEADER};
+use super::rpc_message::{
+    INITIAL_CAPACITY, ProposalResult, QuorumDescription, REPLICATE, RpcMessage, VerifyTxnRequest,
+    VerifyTxnResponse,
+};
 use crate::base::{LeaderEpoch, NodeId};
 use crate::io::Address;
 use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
 use crate::metadata::{EncodedEntry, MetadataProgress, Position, ReplicaKey, encode_records};
-use crate::quorum::{Committed, Message};
+use crate::quorum::{CommittedMetadata, RaftMessage};
 use crate::replica::{
-    Copied, Copies, Given, Lack, VerifyLogRequest, VerifyLogResponse, put_key, take_key, take_offset,
+    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
+    put_key, take_key, take_offset,
 };
 use crate::security::AuditEvent;
 use crate::shard::Marker;
-use crate::txn::Producer;
+use crate::txn::ProducerIdAndEpoch;
 
 /// The smallest encoded entry: its position and length.
 const ENTRY_BYTES_MIN: usize = 20;
@@ -36,7 +40,7 @@ const CODE_BYTES: usize = 2;
 /// The smallest encoded audit event: its timestamp and length.
 const EVENT_BYTES_MIN: usize = 12;
 
-impl Word {
+impl RpcMessage {
     /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
@@ -46,27 +50,27 @@ impl Word {
             numbers.iter().for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
         };
         match self {
-            Word::Quorum(message) => {
+            RpcMessage::Quorum(message) => {
                 put(1, &[]);
                 out.extend_from_slice(&message.encode());
             }
-            Word::Propose { question: request_id, base, records } => {
+            RpcMessage::Propose { request_id, base, records } => {
                 put(2, &[*request_id, base.index, base.term]);
                 out.extend_from_slice(&encode_records(records));
             }
-            Word::Answer { question: request_id, verdict } => {
+            RpcMessage::ProposeResponse { request_id, verdict } => {
                 let (number, index) = match *verdict {
-                    Verdict::Made(index) => (1, index),
-                    Verdict::Stale(index) => (2, index),
-                    Verdict::NotLeader => (3, 0),
-                    Verdict::InDoubt => (4, 0),
-                    Verdict::Refused => (5, 0),
+                    ProposalResult::Committed(index) => (1, index),
+                    ProposalResult::Stale(index) => (2, index),
+                    ProposalResult::NotLeader => (3, 0),
+                    ProposalResult::InDoubt => (4, 0),
+                    ProposalResult::Refused => (5, 0),
                 };
                 put(3, &[*request_id]);
                 out.push(number);
                 out.extend_from_slice(&u64::to_be_bytes(index));
             }
-            Word::Audit(events) => {
+            RpcMessage::Audit(events) => {
                 put(21, &[]);
                 put_list(&mut out, events, |out, event| {
                     out.extend_from_slice(&event.time_ms.to_be_bytes());
@@ -74,53 +78,55 @@ impl Word {
                     out.extend_from_slice(event.json.as_bytes());
                 });
             }
-            Word::Copies(request) => {
+            RpcMessage::Replicate(request) => {
                 put(REPLICATE, &[]);
                 request.encode(&mut out);
             }
-            Word::Copied(response) => {
+            RpcMessage::ReplicateResponse(response) => {
                 put(5, &[]);
                 response.encode(&mut out);
             }
-            Word::Progress(progress) => {
+            RpcMessage::Progress(progress) => {
                 put(25, &[]);
                 progress.encode(&mut out);
             }
-            Word::Diverged { index } => put(26, &[*index]),
-            Word::DiskFull => put(32, &[]),
-            Word::Ails { is_slow } => {
+            RpcMessage::Diverged { index } => put(26, &[*index]),
+            RpcMessage::DiskFull => put(32, &[]),
+            RpcMessage::DiskProblem { is_slow } => {
                 put(6, &[]);
                 out.push((*is_slow).into());
             }
-            Word::Lack(request) => {
+            RpcMessage::Repair(request) => {
                 put(7, &[]);
                 request.encode(&mut out);
             }
-            Word::Given(response) => {
+            RpcMessage::RepairResponse(response) => {
                 put(8, &[]);
                 response.encode(&mut out);
             }
-            Word::VerifyLog(request) => {
+            RpcMessage::VerifyLog(request) => {
                 put(35, &[]);
                 request.encode(&mut out);
             }
-            Word::LogVerified(response) => {
+            RpcMessage::LogVerified(response) => {
                 put(36, &[]);
                 response.encode(&mut out);
             }
-            Word::Here(address) => {
+            RpcMessage::AnnounceAddress(address) => {
                 put(9, &[]);
                 put_string(&mut out, &address.host);
                 out.extend_from_slice(&address.port.to_be_bytes());
             }
-            Word::Follow { question: request_id, after } => put(10, &[*request_id, after.index, after.term]),
-            Word::Stands { may_vote, end } => {
+            RpcMessage::FetchMetadata { request_id, after } => {
+                put(10, &[*request_id, after.index, after.term])
+            }
+            RpcMessage::Candidacy { may_vote, end } => {
                 put(12, &[]);
                 out.push((*may_vote).into());
                 out.extend_from_slice(&end.to_be_bytes());
             }
-            Word::Describe { question: request_id } => put(13, &[*request_id]),
-            Word::Described { question: request_id, quorum } => {
+            RpcMessage::DescribeQuorum { request_id } => put(13, &[*request_id]),
+            RpcMessage::DescribeQuorumResponse { request_id, quorum } => {
                 put(14, &[*request_id, quorum.term, quorum.committed]);
                 put_list(&mut out, &quorum.voters, |out, (voter, end)| {
                     out.extend_from_slice(&voter.node.0.to_be_bytes());
@@ -132,11 +138,11 @@ impl Word {
                     out.extend_from_slice(&end.to_be_bytes());
                 });
             }
-            Word::Reach { question: request_id, keys } => {
+            RpcMessage::QueryLogs { request_id, keys } => {
                 put(15, &[*request_id]);
                 put_list(&mut out, keys, |out, key| put_key(out, *key));
             }
-            Word::Reaches { question: request_id, reaches: log_ends } => {
+            RpcMessage::LogEnds { request_id, log_ends } => {
                 put(16, &[*request_id]);
                 put_list(&mut out, log_ends, |out, (key, (epoch, end))| {
                     put_key(out, *key);
@@ -144,11 +150,11 @@ impl Word {
                     out.extend_from_slice(&end.0.to_be_bytes());
                 });
             }
-            Word::LogReports { question: request_id, reports } => {
+            RpcMessage::LogReports { request_id, reports } => {
                 put(24, &[*request_id]);
                 put_reports(&mut out, reports);
             }
-            Word::Confirm { question: request_id, confirm: request } => {
+            RpcMessage::VerifyTxn { request_id, request } => {
                 put(17, &[*request_id]);
                 put_string(&mut out, &request.transactional_id);
                 out.extend_from_slice(&request.producer.id.to_be_bytes());
@@ -159,14 +165,14 @@ impl Word {
                     out.extend_from_slice(&index.to_be_bytes());
                 });
             }
-            Word::Confirmed { question: request_id, confirmed: response } => {
+            RpcMessage::VerifyTxnResponse { request_id, response } => {
                 put(18, &[*request_id]);
                 out.extend_from_slice(&response.coordinator_epoch.to_be_bytes());
                 put_list(&mut out, &response.codes, |out, code| {
                     out.extend_from_slice(&code.code().to_be_bytes())
                 });
             }
-            Word::Mark { question: request_id, marker, keys } => {
+            RpcMessage::WriteMarkers { request_id, marker, keys } => {
                 put(19, &[*request_id]);
                 out.extend_from_slice(&marker.producer_id.to_be_bytes());
                 out.extend_from_slice(&marker.producer_epoch.to_be_bytes());
@@ -174,15 +180,15 @@ impl Word {
                 out.extend_from_slice(&[marker.committed.into(), marker.transaction_version as u8]);
                 put_list(&mut out, keys, |out, key| put_key(out, *key));
             }
-            Word::Marked { question: request_id, marked: results } => {
+            RpcMessage::WriteMarkersResponse { request_id, results } => {
                 put(20, &[*request_id]);
                 put_list(&mut out, results, |out, (key, code)| {
                     put_key(out, *key);
                     out.extend_from_slice(&code.code().to_be_bytes());
                 });
             }
-            Word::News { question: request_id, leader, voters, committed } => {
-                out = Written::new(*request_id, *leader, voters, committed).joined();
+            RpcMessage::FetchMetadataResponse { request_id, leader, voters, committed } => {
+                out = EncodedMetadataResponse::new(*request_id, *leader, voters, committed).to_vec();
             }
         }
         out.into()
@@ -192,59 +198,59 @@ impl Word {
     ///
     /// # Errors
     /// Fails if the bytes are malformed or this release does not know the message kind.
-    pub fn decode(bytes: &Bytes) -> Result<Word, Malformed> {
+    pub fn decode(bytes: &Bytes) -> Result<RpcMessage, Malformed> {
         let mut r = Reader(bytes);
         match r.u8()? {
-            1 => Ok(Word::Quorum(Message::decode(r.0)?)),
+            1 => Ok(RpcMessage::Quorum(RaftMessage::decode(r.0)?)),
             2 => {
                 let request_id = r.u64()?;
                 let base = Position { index: r.u64()?, term: r.u64()? };
                 let entry = EncodedEntry { position: base, records: bytes.slice_ref(r.0) };
-                Ok(Word::Propose { question: request_id, base, records: entry.decode()?.records })
+                Ok(RpcMessage::Propose { request_id, base, records: entry.decode()?.records })
             }
             3 => {
                 let (request_id, number, index) = (r.u64()?, r.u8()?, r.u64()?);
                 r.end()?;
                 let verdict = match number {
-                    1 => Verdict::Made(index),
-                    2 => Verdict::Stale(index),
-                    3 => Verdict::NotLeader,
-                    4 => Verdict::InDoubt,
-                    5 => Verdict::Refused,
+                    1 => ProposalResult::Committed(index),
+                    2 => ProposalResult::Stale(index),
+                    3 => ProposalResult::NotLeader,
+                    4 => ProposalResult::InDoubt,
+                    5 => ProposalResult::Refused,
                     _ => return Err(Malformed::Range),
                 };
-                Ok(Word::Answer { question: request_id, verdict })
+                Ok(RpcMessage::ProposeResponse { request_id, verdict })
             }
-            REPLICATE => Ok(Word::Copies(Copies::decode(bytes, 1)?)),
-            5 => Ok(Word::Copied(Copied::decode(r.0)?)),
+            REPLICATE => Ok(RpcMessage::Replicate(ReplicateRequest::decode(bytes, 1)?)),
+            5 => Ok(RpcMessage::ReplicateResponse(ReplicateResponse::decode(r.0)?)),
             6 => match r.u8()? {
-                tag @ (0 | 1) => r.end().map(|()| Word::Ails { is_slow: tag == 1 }),
+                tag @ (0 | 1) => r.end().map(|()| RpcMessage::DiskProblem { is_slow: tag == 1 }),
                 _ => Err(Malformed::Range),
             },
             25 => {
                 let progress = MetadataProgress::decode(&mut r)?;
-                r.end().map(|()| Word::Progress(progress))
+                r.end().map(|()| RpcMessage::Progress(progress))
             }
             26 => {
                 let index = r.u64()?;
-                r.end().map(|()| Word::Diverged { index })
+                r.end().map(|()| RpcMessage::Diverged { index })
             }
-            32 => r.end().map(|()| Word::DiskFull),
-            7 => Ok(Word::Lack(Lack::decode(r.0)?)),
-            8 => Ok(Word::Given(Given::decode(bytes, 1)?)),
-            35 => VerifyLogRequest::decode(r).map(Word::VerifyLog),
-            36 => VerifyLogResponse::decode(r).map(Word::LogVerified),
+            32 => r.end().map(|()| RpcMessage::DiskFull),
+            7 => Ok(RpcMessage::Repair(RepairRequest::decode(r.0)?)),
+            8 => Ok(RpcMessage::RepairResponse(RepairResponse::decode(bytes, 1)?)),
+            35 => VerifyLogRequest::decode(r).map(RpcMessage::VerifyLog),
+            36 => VerifyLogResponse::decode(r).map(RpcMessage::LogVerified),
             9 => {
                 let address = Address { host: r.string()?, port: r.u16()? };
                 r.end()?;
-                Ok(Word::Here(address))
+                Ok(RpcMessage::AnnounceAddress(address))
             }
             10 => {
                 let (request_id, after) = (r.u64()?, Position { index: r.u64()?, term: r.u64()? });
                 r.end()?;
-                Ok(Word::Follow { question: request_id, after })
+                Ok(RpcMessage::FetchMetadata { request_id, after })
             }
-            NEWS => {
+            FETCH_METADATA_RESPONSE => {
                 let request_id = r.u64()?;
                 let leader = Some(r.i32()?).filter(|&node| node != NO_LEADER).map(NodeId);
                 let voters = r.list(4, |r| r.i32().map(NodeId))?;
@@ -256,24 +262,24 @@ impl Word {
                             Ok(EncodedEntry { position, records: bytes.slice_ref(r.bytes(len)?) })
                         })?;
                         r.end()?;
-                        Committed::Entries(entries)
+                        CommittedMetadata::Entries(entries)
                     }
-                    1 => Committed::All(bytes.slice_ref(r.0)),
+                    1 => CommittedMetadata::Snapshot(bytes.slice_ref(r.0)),
                     _ => return Err(Malformed::Range),
                 };
-                Ok(Word::News { question: request_id, leader, voters, committed })
+                Ok(RpcMessage::FetchMetadataResponse { request_id, leader, voters, committed })
             }
             12 => {
                 let (may_vote, end) = (r.u8()?, r.u64()?);
                 r.end()?;
                 match may_vote {
-                    0 | 1 => Ok(Word::Stands { may_vote: may_vote == 1, end }),
+                    0 | 1 => Ok(RpcMessage::Candidacy { may_vote: may_vote == 1, end }),
                     _ => Err(Malformed::Range),
                 }
             }
             13 => {
                 let request_id = r.u64()?;
-                r.end().map(|()| Word::Describe { question: request_id })
+                r.end().map(|()| RpcMessage::DescribeQuorum { request_id })
             }
             14 => {
                 let (request_id, term, committed) = (r.u64()?, r.u64()?, r.u64()?);
@@ -282,37 +288,37 @@ impl Word {
                 })?;
                 let observers = r.list(OBSERVER_BYTES, |r| Ok((NodeId(r.i32()?), r.u64()?)))?;
                 r.end()?;
-                Ok(Word::Described {
-                    question: request_id,
-                    quorum: Described { term, committed, voters, observers },
+                Ok(RpcMessage::DescribeQuorumResponse {
+                    request_id,
+                    quorum: QuorumDescription { term, committed, voters, observers },
                 })
             }
             15 => {
                 let (request_id, keys) = (r.u64()?, r.list(KEY_BYTES, take_key)?);
                 r.end()?;
-                Ok(Word::Reach { question: request_id, keys })
+                Ok(RpcMessage::QueryLogs { request_id, keys })
             }
             16 => {
                 let request_id = r.u64()?;
                 let log_ends =
                     r.list(LOG_END_BYTES, |r| Ok((take_key(r)?, (LeaderEpoch(r.i32()?), take_offset(r)?))))?;
                 r.end()?;
-                Ok(Word::Reaches { question: request_id, reaches: log_ends })
+                Ok(RpcMessage::LogEnds { request_id, log_ends })
             }
-            24 => Ok(Word::LogReports { question: r.u64()?, reports: take_reports(r)? }),
+            24 => Ok(RpcMessage::LogReports { request_id: r.u64()?, reports: take_reports(r)? }),
             17 => {
                 let (request_id, transactional_id) = (r.u64()?, r.string()?);
-                let producer = Producer { id: r.i64()?, epoch: r.u16()? as i16 };
+                let producer = ProducerIdAndEpoch { id: r.i64()?, epoch: r.u16()? as i16 };
                 let adds = r.u8()? != 0;
                 let partitions = r.list(TOPIC_PARTITION_BYTES_MIN, |r| Ok((r.string()?, r.i32()?)))?;
                 r.end()?;
-                let request = Confirm { transactional_id, producer, adds, partitions };
-                Ok(Word::Confirm { question: request_id, confirm: request })
+                let request = VerifyTxnRequest { transactional_id, producer, adds, partitions };
+                Ok(RpcMessage::VerifyTxn { request_id, request })
             }
             18 => {
                 let (request_id, coordinator_epoch) = (r.u64()?, r.i32()?);
-                let response = Confirmed { coordinator_epoch, codes: r.list(CODE_BYTES, take_code)? };
-                r.end().map(|()| Word::Confirmed { question: request_id, confirmed: response })
+                let response = VerifyTxnResponse { coordinator_epoch, codes: r.list(CODE_BYTES, take_code)? };
+                r.end().map(|()| RpcMessage::VerifyTxnResponse { request_id, response })
             }
             19 => {
                 let request_id = r.u64()?;
@@ -327,19 +333,19 @@ impl Word {
                     return Err(Malformed::Range);
                 }
                 let keys = r.list(KEY_BYTES, take_key)?;
-                r.end().map(|()| Word::Mark { question: request_id, marker, keys })
+                r.end().map(|()| RpcMessage::WriteMarkers { request_id, marker, keys })
             }
             20 => {
                 let request_id = r.u64()?;
                 let results = r.list(KEY_BYTES + CODE_BYTES, |r| Ok((take_key(r)?, take_code(r)?)))?;
-                r.end().map(|()| Word::Marked { question: request_id, marked: results })
+                r.end().map(|()| RpcMessage::WriteMarkersResponse { request_id, results })
             }
             21 => {
                 let events = r.list(EVENT_BYTES_MIN, |r| {
                     let (time_ms, bytes) = (r.i64()?.max(0), r.u32()? as usize);
                     Ok(AuditEvent { time_ms, json: String::from_utf8_lossy(r.bytes(bytes)?).into_owned() })
                 })?;
-                r.end().map(|()| Word::Audit(events))
+                r.end().map(|()| RpcMessage::Audit(events))
             }
             _ => Err(Malformed::Range),
         }
@@ -362,19 +368,29 @@ mod tests {
     fn messages_round_trip_and_truncated_ones_are_rejected() {
         let base = Position { index: 7, term: 2 };
         let records = vec![MetadataRecord::ClusterCreated { cluster: Uuid::from_u128(5) }];
-        let verdicts =
-            [Verdict::Made(9), Verdict::Stale(8), Verdict::NotLeader, Verdict::InDoubt, Verdict::Refused];
+        let verdicts = [
+            ProposalResult::Committed(9),
+            ProposalResult::Stale(8),
+            ProposalResult::NotLeader,
+            ProposalResult::InDoubt,
+            ProposalResult::Refused,
+        ];
         let key = PartitionKey { topic: TopicId(Uuid::from_u128(6)), index: 2 };
-        let repair = Lack { key, first: Offset(3), end: Offset(9) };
+        let repair = RepairRequest { key, first: Offset(3), end: Offset(9) };
         let entry = EncodedEntry { position: base, records: encode_records(&records) };
         let (leader, voters) = (Some(NodeId(2)), vec![NodeId(1), NodeId(2)]);
-        let fetched = |committed| Word::News { question: 5, leader, voters: voters.clone(), committed };
+        let fetched = |committed| RpcMessage::FetchMetadataResponse {
+            question: 5,
+            leader,
+            voters: voters.clone(),
+            committed,
+        };
         let voters_ends = vec![(ReplicaKey { node: NodeId(1), directory: Uuid::from_u128(8) }, 9)];
         let quorum =
-            Described { term: 2, committed: 9, voters: voters_ends, observers: vec![(NodeId(4), 8)] };
-        let producer = Producer { id: 70, epoch: 3 };
+            QuorumDescription { term: 2, committed: 9, voters: voters_ends, observers: vec![(NodeId(4), 8)] };
+        let producer = ProducerIdAndEpoch { id: 70, epoch: 3 };
         let partitions = vec![("t".to_owned(), 4)];
-        let request = Confirm { transactional_id: "x".into(), producer, adds: true, partitions };
+        let request = VerifyTxnRequest { transactional_id: "x".into(), producer, adds: true, partitions };
         let marker = Marker {
             producer_id: 70,
             producer_epoch: 3,
@@ -383,36 +399,47 @@ mod tests {
             transaction_version: 2,
         };
         let mut messages = vec![
-            Word::Describe { question: 6 },
-            Word::Progress(MetadataProgress { node: NodeId(2), incarnation: Uuid::from_u128(3), index: 7 }),
-            Word::Diverged { index: 7 },
-            Word::Described { question: 6, quorum },
-            Word::Propose { question: 3, base, records },
-            Word::Lack(repair),
-            Word::Reach { question: 8, keys: vec![key, key] },
-            Word::Reaches { question: 8, reaches: vec![(key, (LeaderEpoch(3), Offset(9)))] },
-            Word::Here(Address { host: "one".into(), port: 9094 }),
-            Word::Confirm { question: 9, confirm: request },
-            Word::Confirmed { question: 9, confirmed: Confirmed::refused(ErrorCode::ProducerFenced, 2) },
-            Word::Mark { question: 9, marker, keys: vec![key] },
-            Word::Marked { question: 9, marked: vec![(key, ErrorCode::NotLeaderOrFollower)] },
-            Word::Audit(vec![AuditEvent { time_ms: 7, json: "{}".to_owned() }]),
-            Word::Follow { question: 5, after: base },
-            Word::Stands { may_vote: true, end: 7 },
-            fetched(Committed::Entries(vec![entry.clone(), entry])),
+            RpcMessage::DescribeQuorum { question: 6 },
+            RpcMessage::Progress(MetadataProgress {
+                node: NodeId(2),
+                incarnation: Uuid::from_u128(3),
+                index: 7,
+            }),
+            RpcMessage::Diverged { index: 7 },
+            RpcMessage::DescribeQuorumResponse { question: 6, quorum },
+            RpcMessage::Propose { question: 3, base, records },
+            RpcMessage::Repair(repair),
+            RpcMessage::QueryLogs { question: 8, keys: vec![key, key] },
+            RpcMessage::LogEnds { question: 8, reaches: vec![(key, (LeaderEpoch(3), Offset(9)))] },
+            RpcMessage::AnnounceAddress(Address { host: "one".into(), port: 9094 }),
+            RpcMessage::VerifyTxn { question: 9, confirm: request },
+            RpcMessage::VerifyTxnResponse {
+                question: 9,
+                confirmed: VerifyTxnResponse::refused(ErrorCode::ProducerFenced, 2),
+            },
+            RpcMessage::WriteMarkers { question: 9, marker, keys: vec![key] },
+            RpcMessage::WriteMarkersResponse {
+                question: 9,
+                marked: vec![(key, ErrorCode::NotLeaderOrFollower)],
+            },
+            RpcMessage::Audit(vec![AuditEvent { time_ms: 7, json: "{}".to_owned() }]),
+            RpcMessage::FetchMetadata { question: 5, after: base },
+            RpcMessage::Candidacy { may_vote: true, end: 7 },
+            fetched(CommittedMetadata::Entries(vec![entry.clone(), entry])),
         ];
-        messages.extend([false, true].map(|is_slow| Word::Ails { is_slow }));
-        messages.extend(verdicts.map(|verdict| Word::Answer { question: 4, verdict }));
+        messages.extend([false, true].map(|is_slow| RpcMessage::DiskProblem { is_slow }));
+        messages.extend(verdicts.map(|verdict| RpcMessage::ProposeResponse { question: 4, verdict }));
         for message in messages {
             let bytes = message.encode();
-            assert_eq!(Word::decode(&bytes), Ok(message.clone()));
+            assert_eq!(RpcMessage::decode(&bytes), Ok(message.clone()));
             for index in 0..bytes.len() {
-                Word::decode(&bytes.slice(..index)).expect_err(&format!("{message:?} truncated at {index}"));
+                RpcMessage::decode(&bytes.slice(..index))
+                    .expect_err(&format!("{message:?} truncated at {index}"));
                 for byte in [0, 1, 0x7f, 0x80, 0xff] {
                     let mut changed = bytes.to_vec();
                     changed[index] = byte;
-                    if let Ok(read) = Word::decode(&changed.into()) {
-                        assert_eq!(Word::decode(&read.encode()), Ok(read));
+                    if let Ok(read) = RpcMessage::decode(&changed.into()) {
+                        assert_eq!(RpcMessage::decode(&read.encode()), Ok(read));
                     }
                 }
             }

@@ -11,10 +11,10 @@ use super::metadata_copy::request_newer;
 use crate::base::{CoreId, NodeId};
 use crate::io::{Network, Runtime};
 use crate::metadata::{Belongs, OpenError, ReplicaKey, StartHistory, StoredMetadata, belongs};
-use crate::node::peers::dial::AGAIN_AFTER;
-use crate::node::peers::greet::greet;
-use crate::node::peers::post::PeerSetup;
-use crate::peer::{Dialling, Myself, Protocols, Whom};
+use crate::node::peers::dial::RECONNECT_BACKOFF;
+use crate::node::peers::handshake::initiate_handshake;
+use crate::node::peers::queues::PeerSetup;
+use crate::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
 
 /// How long the voter waits for registered brokers that are starting too.
 const PEER_WAIT: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     disk: &R::Disk,
     network: &N,
     peers: &PeerSetup,
-    myself: Myself,
+    myself: LocalBroker,
 ) -> Result<(), OpenError> {
     let own = ReplicaKey { node: myself.node, directory: myself.directory };
     if belongs(disk).await? != Belongs::To(vec![own]) {
@@ -41,22 +41,24 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     let local = &stored.newest;
     // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
     // voter.
-    let myself = &Myself { cluster: local.cluster(), ..myself };
+    let myself = &LocalBroker { cluster: local.cluster(), ..myself };
     let fetch = |node: NodeId| async move {
         let configured = peers.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address);
         let address = configured.or(local.address(node))?;
         let connect = async {
             loop {
-                let (target, secret) = (Whom { node: Some(node), core: CoreId(0) }, peers.secret.clone());
-                let initiator = Dialling::new(myself, secret, CoreId(0), 0, target, runtime.random_id());
-                match greet(network, address, initiator).await {
+                let (target, secret) =
+                    (DialTarget { node: Some(node), core: CoreId(0) }, peers.secret.clone());
+                let initiator =
+                    OutboundHandshake::new(myself, secret, CoreId(0), 0, target, runtime.random_id());
+                match initiate_handshake(network, address, initiator).await {
                     Ok(connected) => return connected,
-                    Err(_) => runtime.sleep(AGAIN_AFTER).await,
+                    Err(_) => runtime.sleep(RECONNECT_BACKOFF).await,
                 }
             }
         };
         let (link, remote) = runtime.limited(PEER_WAIT, connect).await?;
-        if remote.protocol < Protocols::REPLICA_RECOVERY || remote.cluster != local.cluster() {
+        if remote.protocol < ProtocolVersions::REPLICA_RECOVERY || remote.cluster != local.cluster() {
             return None;
         }
         request_newer(runtime, &link, local.position().index).await

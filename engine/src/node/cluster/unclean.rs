@@ -9,11 +9,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::changed::Cause;
+use super::change_log::ChangeCause;
 use super::log_query::ReplicaLogs;
 use crate::base::{Instant, NodeId, PartitionKey};
 use crate::controller::{
-    Context, Loss, Refused, Survivors, elect_unclean, unclean_records, uncleanly, unled_of,
+    ControllerContext, ControllerError, UncleanElectionInput, UncleanElectionResult,
+    automatic_unclean_candidates, elect_unclean, requested_unclean_candidates, unclean_records,
 };
 use crate::io::Runtime;
 use crate::metadata::Position;
@@ -23,24 +24,24 @@ use crate::node::core::Core;
 use crate::node::requested_change::retry;
 
 /// How often the active controller checks for partitions that need an unclean election.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a broker must be unavailable before an automatic unclean election gives up on its replicas.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(9);
 
 /// The inputs of a scan: the metadata position, the lost brokers and the brokers that can lead.
-type Seen = (Position, BTreeSet<NodeId>, BTreeSet<NodeId>);
+type ScanInputs = (Position, BTreeSet<NodeId>, BTreeSet<NodeId>);
 
 impl<R: Runtime> Core<R> {
     /// On the active controller: elects leaders for offline partitions of topics with `unclean.leader.election.enable`.
     /// Runs until the task is stopped.
-    pub(super) async fn watch_unled(self: Rc<Self>) {
+    pub(super) async fn run_unclean_elections(self: Rc<Self>) {
         let mut last_seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
-        let (mut checked_at, mut last_empty_scan): (_, Option<Seen>) = (self.monotonic(), None);
+        let (mut checked_at, mut last_empty_scan): (_, Option<ScanInputs>) = (self.monotonic(), None);
         loop {
-            self.runtime.sleep(LOOK_EVERY).await;
+            self.runtime.sleep(POLL_INTERVAL).await;
             let now = self.monotonic();
-            let stalled = now.since(checked_at).saturating_sub(2 * LOOK_EVERY);
+            let stalled = now.since(checked_at).saturating_sub(2 * POLL_INTERVAL);
             checked_at = now;
             if !self.leads_quorum() || self.node.read_only {
                 (last_seen, last_empty_scan) = Default::default();
@@ -51,31 +52,34 @@ impl<R: Runtime> Core<R> {
             let catalog = self.catalog();
             for (node, _) in catalog.image().brokers() {
                 let at = last_seen.entry(node).or_insert(now);
-                if catalog.image().is_live(node) && self.is_there(node) {
+                if catalog.image().is_live(node) && self.is_broker_available(node) {
                     *at = now;
                 }
             }
             let is_lost = |node| last_seen.get(&node).is_none_or(|at| now.since(*at) > LOST_AFTER);
             let lost: BTreeSet<NodeId> = last_seen.keys().copied().filter(|node| is_lost(*node)).collect();
-            let available = last_seen.keys().copied().filter(|node| self.may_begin(*node)).collect();
+            let available =
+                last_seen.keys().copied().filter(|node| self.can_take_leadership(*node)).collect();
             let state = (catalog.image().position(), lost, available);
             if last_empty_scan.as_ref() == Some(&state) {
                 continue;
             }
             let allows = |id| catalog.topic_by_id(id).is_some_and(|entry| entry.settings.elects_unclean);
-            let leaderless = uncleanly(catalog.image(), allows, is_lost, |node| self.may_begin(node));
+            let leaderless = automatic_unclean_candidates(catalog.image(), allows, is_lost, |node| {
+                self.can_take_leadership(node)
+            });
             if leaderless.is_empty() {
                 last_empty_scan = Some(state);
                 continue;
             }
             let (logs, keys) = (self.query_logs(&leaderless).await, leaderless.iter().map(|(key, _)| *key));
             let keys: Vec<PartitionKey> = keys.collect();
-            let elected = self.change_here(Cause::Unclean, |catalog| {
+            let elected = self.change_metadata_on_core_0(ChangeCause::Unclean, |catalog| {
                 self.with_survivors(&logs, |survivors| unclean_records(catalog.image(), &keys, survivors))
             });
             match elected.await {
                 Ok(losses) => {
-                    self.tell_losses(
+                    self.report_unclean_elections(
                         &losses,
                         "unclean.leader.election.enable=true and no in-sync replica returned",
                     );
@@ -88,13 +92,14 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Runs the unclean elections that an administrator requested. Call it on core 0.
-    pub(in crate::node) async fn elect_whoever_is_left(
+    pub(in crate::node) async fn elect_unclean_on_request(
         self: Rc<Self>,
         requested: Vec<(Arc<str>, i32)>,
         deadline: Instant,
-    ) -> Result<Vec<Result<(), Refused>>, ControlError> {
-        let candidates =
-            |catalog: &Catalog| unled_of(catalog.image(), &requested, |node| self.may_begin(node));
+    ) -> Result<Vec<Result<(), ControllerError>>, ControlError> {
+        let candidates = |catalog: &Catalog| {
+            requested_unclean_candidates(catalog.image(), &requested, |node| self.can_take_leadership(node))
+        };
         loop {
             let leaderless = candidates(&self.catalog());
             let logs = self.query_logs(&leaderless).await;
@@ -103,35 +108,38 @@ impl<R: Runtime> Core<R> {
                 if candidates(catalog) != leaderless {
                     return (Vec::new(), None);
                 }
-                let context =
-                    Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
+                let context = ControllerContext {
+                    image: catalog.image(),
+                    settings: catalog.broker(),
+                    cores: self.node.cores,
+                };
                 let (decision, losses) =
                     self.with_survivors(&logs, |survivors| elect_unclean(context, &requested, survivors));
                 (decision.records, Some((decision.replies, losses)))
             };
-            if let Some((replies, losses)) = retry(&self, Cause::Unclean, deadline, decide).await? {
-                self.tell_losses(&losses, "an administrator asked for an unclean election");
+            if let Some((replies, losses)) = retry(&self, ChangeCause::Unclean, deadline, decide).await? {
+                self.report_unclean_elections(&losses, "an administrator asked for an unclean election");
                 return Ok(replies);
             }
         }
     }
 
     /// Whether a broker can take on leadership: it is available and not known to be shutting down.
-    pub(super) fn may_begin(&self, node: NodeId) -> bool {
-        self.is_there(node) && !(node == self.node.id && self.control().leaves.get())
+    pub(super) fn can_take_leadership(&self, node: NodeId) -> bool {
+        self.is_broker_available(node) && !(node == self.node.id && self.control().is_shutting_down.get())
     }
 
-    fn with_survivors<T>(&self, logs: &ReplicaLogs, decide: impl FnOnce(Survivors<'_>) -> T) -> T {
-        decide(Survivors {
-            is_there: &|node| self.may_begin(node),
-            reach: &|key, node| logs.get(&(key, node)).map(|log| (log.last_epoch, log.log_end)),
+    fn with_survivors<T>(&self, logs: &ReplicaLogs, decide: impl FnOnce(UncleanElectionInput<'_>) -> T) -> T {
+        decide(UncleanElectionInput {
+            is_available: &|node| self.can_take_leadership(node),
+            log_end: &|key, node| logs.get(&(key, node)).map(|log| (log.last_epoch, log.log_end)),
         })
     }
 
-    fn tell_losses(&self, losses: &[Loss], reason: &str) {
+    fn report_unclean_elections(&self, losses: &[UncleanElectionResult], reason: &str) {
         self.counters.unclean_leader_elections.add(losses.len() as u64);
         let catalog = self.catalog();
-        for Loss { key, leader, epoch, reach, in_sync } in losses {
+        for UncleanElectionResult { key, leader, epoch, log_end: reach, previous_isr: in_sync } in losses {
             let topic = catalog.topic_by_id(key.topic).map_or("", |entry| &entry.topic.name);
             let in_sync: Vec<i32> = in_sync.iter().map(|node| node.0).collect();
             tracing::error!(

@@ -20,9 +20,9 @@ pub(super) async fn track_unflushed<R: Runtime>(core: &Rc<Core<R>>) {
     let mut stored = read_unflushed(&core.disk).await.unwrap_or_default();
     let (mut topics, mut scanned): (_, Option<Rc<Catalog>>) = (stored.clone(), None);
     loop {
-        let (metadata_applied, catalog) = (core.followed.wait(), core.catalog());
+        let (metadata_applied, catalog) = (core.metadata_applied.wait(), core.catalog());
         let mut made_durable = BTreeSet::new();
-        for entry in catalog.topics_unlike(scanned.as_deref()) {
+        for entry in catalog.topics_changed_from(scanned.as_deref()) {
             if entry.settings.is_relaxed() {
                 topics.insert(entry.topic.id);
             } else if topics.contains(&entry.topic.id) {

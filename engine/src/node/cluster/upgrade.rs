@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::changed::Cause;
+use super::change_log::ChangeCause;
 use crate::base::{Instant, NodeId};
 use crate::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
 use crate::io::Runtime;
@@ -43,20 +43,20 @@ impl<R: Runtime> Core<R> {
     pub(super) async fn upgrade_metadata(self: Rc<Self>) {
         let mut timer = UpgradeTimer::default();
         loop {
-            let metadata_applied = self.followed.wait();
+            let metadata_applied = self.metadata_applied.wait();
             let image = self.catalog().image().clone();
             if metadata_version(&image) >= METADATA_VERSION_MAX.into() || self.node.read_only {
                 return;
             }
             // Initial voters read the metadata before they register.
-            let brokers = image.brokers().map(|(node, _)| node).chain(self.voting());
+            let brokers = image.brokers().map(|(node, _)| node).chain(self.voter_nodes());
             let is_peer = |node: &NodeId| *node != self.node.id;
             let versions: Vec<_> = brokers.filter(is_peer).map(|node| self.peers.protocol_of(node)).collect();
             let is_forming =
                 self.leads_quorum() && (image.sessions().len() <= 1 || image.topics().len() == 0);
             let is_due = timer.is_due(self.monotonic(), is_forming, &versions);
             if is_due && self.leads_quorum() && image.sessions().len() > 1 {
-                let raised = self.change_here(Cause::Asked, |catalog| {
+                let raised = self.change_metadata_on_core_0(ChangeCause::Requested, |catalog| {
                     (upgrade_record(catalog.image(), METADATA_VERSION_MAX).into_iter().collect(), ())
                 });
                 match raised.await {
@@ -67,7 +67,7 @@ impl<R: Runtime> Core<R> {
                     Err(error) => tracing::warn!(%error, "failed to raise the metadata version; retrying"),
                 }
             }
-            self.within(POLL_INTERVAL, metadata_applied).await;
+            self.wait_at_most(POLL_INTERVAL, metadata_applied).await;
         }
     }
 }

@@ -10,37 +10,37 @@ use std::cell::{Cell, RefCell};
 
 use wire::Writer;
 
-use super::part::Part;
+use super::part::ReplyPart;
 use crate::base::Signal;
-use crate::node::turns::queue::{Turn, Turns};
+use crate::node::turns::queue::{QueuePosition, WaitQueue};
 
 /// The smallest receive buffer, in bytes. Connections with little traffic use this size.
 pub const RECEIVE_BYTES_MIN: usize = 16 * 1024;
 
 /// The largest receive buffer that is pooled for reuse, in bytes.
-const RECEIVE_BYTES_KEPT_MAX: usize = 4 * 1024 * 1024;
+const POOLED_RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Once unsent responses reach this multiple of the budget, the core processes no requests until slow clients have
 /// read their responses or been disconnected.
-const HELD_UP_ABOVE: usize = 4;
+const UNSENT_HARD_LIMIT_FACTOR: usize = 4;
 
 /// The largest receive buffer that counts as small, in bytes. Part of the budget is set aside for small buffers, so
 /// small requests never wait for large ones.
 pub const RECEIVE_BYTES_SMALL: usize = 256 * 1024;
 
-const CLASSES: usize = (RECEIVE_BYTES_KEPT_MAX / RECEIVE_BYTES_MIN).ilog2() as usize + 1;
+const CLASSES: usize = (POOLED_RECEIVE_BYTES_MAX / RECEIVE_BYTES_MIN).ilog2() as usize + 1;
 
 /// The maximum total size of pooled receive buffers, in bytes.
 const FREE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The maximum number of pooled response buffers.
-const REPLIES_KEPT_MAX: usize = 512;
+const POOLED_WRITERS_MAX: usize = 512;
 
 /// The largest response buffer that is pooled, in bytes.
-const REPLY_BYTES_KEPT_MAX: usize = 16 * 1024;
+const POOLED_WRITER_BYTES_MAX: usize = 16 * 1024;
 
 /// The maximum number of pooled response part lists.
-const PARTS_KEPT_MAX: usize = 128;
+const POOLED_PART_LISTS_MAX: usize = 128;
 
 /// The largest capacity of a pooled part list.
 const PARTS_IN_LIST_MAX: usize = 512;
@@ -51,34 +51,34 @@ pub struct Buffers<P> {
     /// Bytes held in buffers of up to [`RECEIVE_BYTES_SMALL`].
     small: Cell<usize>,
     /// Reservations for large requests. Each one covers the whole request.
-    large: Lane,
+    large: Reservations,
     /// Reservations for huge requests. These are outside the budget, so a huge request on a slow link cannot delay
     /// smaller requests.
-    giant: Lane,
+    huge: Reservations,
     /// The limit on bytes reserved for huge requests. A single request may exceed it.
-    giants_max: usize,
+    huge_bytes_max: usize,
     free_bytes: Cell<usize>,
     free: RefCell<[Vec<Vec<u8>>; CLASSES]>,
-    room: Signal,
+    released: Signal,
     unsent: Cell<usize>,
-    unsent_fell: Signal,
+    unsent_decreased: Signal,
     replies: RefCell<Vec<Writer>>,
-    parts: RefCell<Vec<Vec<Part<P>>>>,
+    parts: RefCell<Vec<Vec<ReplyPart<P>>>>,
 }
 
 /// The bytes reserved for one size class of requests, and the connections waiting for a reservation.
 #[derive(Default)]
-struct Lane {
+struct Reservations {
     held: Cell<usize>,
-    turns: Turns,
+    waiters: WaitQueue,
 }
 
 /// A connection's position in the queue for a large or huge receive reservation.
 #[derive(Debug)]
 #[must_use]
-pub struct ReceivePlace {
-    turn: Turn,
-    giant: bool,
+pub struct ReceiveWaiter {
+    position: QueuePosition,
+    huge: bool,
 }
 
 fn class_of(bytes: usize) -> Option<usize> {
@@ -98,23 +98,23 @@ impl<P> Buffers<P> {
         Buffers {
             budget,
             small: Cell::new(0),
-            large: Lane::default(),
-            giant: Lane::default(),
-            giants_max: 0,
+            large: Reservations::default(),
+            huge: Reservations::default(),
+            huge_bytes_max: 0,
             free_bytes: Cell::new(0),
             free: RefCell::new(std::array::from_fn(|_| Vec::new())),
-            room: Signal::new(),
+            released: Signal::new(),
             unsent: Cell::new(0),
-            unsent_fell: Signal::new(),
-            replies: RefCell::new(Vec::with_capacity(REPLIES_KEPT_MAX)),
+            unsent_decreased: Signal::new(),
+            replies: RefCell::new(Vec::with_capacity(POOLED_WRITERS_MAX)),
             parts: RefCell::default(),
         }
     }
 
     /// Admits several huge requests (above a quarter of the budget) at once, up to `bytes` in total.
     #[must_use]
-    pub fn with_giants(self, bytes: usize) -> Buffers<P> {
-        Buffers { giants_max: bytes, ..self }
+    pub fn with_huge_limit(self, bytes: usize) -> Buffers<P> {
+        Buffers { huge_bytes_max: bytes, ..self }
     }
 
     /// Returns a receive buffer of at least `bytes`, rounded up to a power of two.
@@ -141,7 +141,7 @@ impl<P> Buffers<P> {
     }
 
     /// Returns a receive buffer to the pool.
-    pub fn give(&self, buf: Vec<u8>) {
+    pub fn recycle(&self, buf: Vec<u8>) {
         let bytes = buf.len();
         if !is_large(bytes) {
             self.small.set(self.small.get() - bytes);
@@ -152,15 +152,15 @@ impl<P> Buffers<P> {
             self.free_bytes.set(self.free_bytes.get() + bytes);
             self.free.borrow_mut()[class].push(buf);
         }
-        self.room.notify();
+        self.released.notify();
     }
 
-    fn is_giant(&self, bytes: usize) -> bool {
+    fn is_huge(&self, bytes: usize) -> bool {
         bytes > self.budget / 4
     }
 
-    fn lane(&self, huge: bool) -> &Lane {
-        if huge { &self.giant } else { &self.large }
+    fn reservations(&self, huge: bool) -> &Reservations {
+        if huge { &self.huge } else { &self.large }
     }
 
     /// Reserves memory for a request of `need` bytes, replacing the caller's existing reservation of `reserved`
@@ -172,120 +172,116 @@ impl<P> Buffers<P> {
     ///
     /// Returns the size of the new reservation. On `None` the existing reservation remains and `waiter` holds a queue
     /// position, which a caller that stops waiting must release with [`Buffers::leave_queue`].
-    pub fn set_aside(
-        &self,
-        waiter: &mut Option<ReceivePlace>,
-        reserved: usize,
-        need: usize,
-    ) -> Option<usize> {
+    pub fn reserve(&self, waiter: &mut Option<ReceiveWaiter>, reserved: usize, need: usize) -> Option<usize> {
         let bytes = need.max(reserved).next_power_of_two();
-        let huge = self.is_giant(bytes);
-        let class = self.lane(huge);
-        let reserved_in_class = if self.is_giant(reserved) == huge { reserved } else { 0 };
+        let huge = self.is_huge(bytes);
+        let class = self.reservations(huge);
+        let reserved_in_class = if self.is_huge(reserved) == huge { reserved } else { 0 };
         let others = class.held.get() - reserved_in_class;
         let fits = match huge {
-            true => others + bytes <= self.giants_max,
+            true => others + bytes <= self.huge_bytes_max,
             false => self.small.get() + others + bytes <= self.budget / 4 * 3,
         };
         let fits = fits || others == 0;
         if !fits
-            || (reserved_in_class == 0 && !class.turns.is_next(waiter.as_ref().map(|waiter| &waiter.turn)))
+            || (reserved_in_class == 0
+                && !class.waiters.is_next(waiter.as_ref().map(|waiter| &waiter.position)))
         {
-            waiter.get_or_insert_with(|| ReceivePlace { turn: class.turns.join(), giant: huge });
+            waiter.get_or_insert_with(|| ReceiveWaiter { position: class.waiters.join(), huge });
             return None;
         }
-        self.leave(waiter);
-        self.free(reserved);
+        self.leave_queue(waiter);
+        self.release(reserved);
         class.held.set(others + bytes);
         Some(bytes)
     }
 
     /// Releases a queue position obtained from [`Buffers::reserve`].
-    pub fn leave(&self, waiter: &mut Option<ReceivePlace>) {
-        if let Some(ReceivePlace { turn: position, giant: huge }) = waiter.take() {
-            self.lane(huge).turns.leave(position);
-            self.room.notify();
+    pub fn leave_queue(&self, waiter: &mut Option<ReceiveWaiter>) {
+        if let Some(ReceiveWaiter { position, huge }) = waiter.take() {
+            self.reservations(huge).waiters.leave(position);
+            self.released.notify();
         }
     }
 
     /// Releases a reservation after its request was fully received or abandoned.
-    pub fn free(&self, reserved: usize) {
+    pub fn release(&self, reserved: usize) {
         if reserved > 0 {
-            let held = &self.lane(self.is_giant(reserved)).held;
+            let held = &self.reservations(self.is_huge(reserved)).held;
             held.set(held.get() - reserved);
-            self.room.notify();
+            self.released.notify();
         }
     }
 
     /// Waits until a buffer or a reservation is released.
-    pub async fn room(&self) {
-        self.room.wait().await;
+    pub async fn until_released(&self) {
+        self.released.wait().await;
     }
 
     /// Returns the bytes of receive memory that connections hold or have reserved.
     #[must_use]
     pub fn held(&self) -> usize {
-        self.small.get() + self.large.held.get() + self.giant.held.get()
+        self.small.get() + self.large.held.get() + self.huge.held.get()
     }
 
     /// Returns whether slow senders should be disconnected because small buffers use more than three quarters of the
     /// memory available to them. A large request alone does not cause pressure, since it blocks no small request.
     #[must_use]
-    pub fn is_tight(&self) -> bool {
+    pub fn is_under_pressure(&self) -> bool {
         let available = self.budget.saturating_sub(self.large.held.get()).max(self.budget / 4);
         self.small.get() > available / 4 * 3
     }
 
     /// Returns whether any connection is waiting for a reservation in the size class of `bytes`.
     #[must_use]
-    pub fn is_awaited(&self, bytes: usize) -> bool {
-        !self.lane(self.is_giant(bytes.next_power_of_two())).turns.is_empty()
+    pub fn has_waiters(&self, bytes: usize) -> bool {
+        !self.reservations(self.is_huge(bytes.next_power_of_two())).waiters.is_empty()
     }
 
     /// Returns whether the caller's reservation of `bytes` is the only one in its size class.
     #[must_use]
-    pub fn is_alone(&self, bytes: usize) -> bool {
+    pub fn is_only_reservation(&self, bytes: usize) -> bool {
         let bytes = bytes.next_power_of_two();
-        self.lane(self.is_giant(bytes)).held.get() <= bytes
+        self.reservations(self.is_huge(bytes)).held.get() <= bytes
     }
 
     /// Accounts for newly encoded response bytes. Record bytes that the response references are not counted here.
-    pub(crate) fn answered(&self, bytes: usize) {
+    pub(crate) fn add_unsent(&self, bytes: usize) {
         self.unsent.set(self.unsent.get() + bytes);
     }
 
     /// Accounts for response bytes that were sent or dropped.
-    pub(crate) fn sent(&self, bytes: usize) {
+    pub(crate) fn remove_unsent(&self, bytes: usize) {
         let before = self.unsent.get();
         let now = before.checked_sub(bytes).expect("sent bytes exceed the bytes counted as unsent");
         self.unsent.set(now);
         let fell_below = |limit: usize| before >= limit && now < limit;
-        if fell_below(self.budget) || fell_below(HELD_UP_ABOVE * self.budget) {
-            self.unsent_fell.notify();
+        if fell_below(self.budget) || fell_below(UNSENT_HARD_LIMIT_FACTOR * self.budget) {
+            self.unsent_decreased.notify();
         }
     }
 
     /// Returns whether a connection with `unsent` response bytes may have another request processed. While the core's
     /// total exceeds the budget, only connections with nothing unsent may. From [`UNSENT_HARD_LIMIT_FACTOR`] times
     /// the budget, no connection may.
-    pub(crate) fn has_room_for_answer(&self, unsent: usize) -> bool {
-        let limit = if unsent == 0 { HELD_UP_ABOVE * self.budget } else { self.budget };
+    pub(crate) fn has_response_capacity(&self, unsent: usize) -> bool {
+        let limit = if unsent == 0 { UNSENT_HARD_LIMIT_FACTOR * self.budget } else { self.budget };
         self.unsent.get() < limit
     }
 
     /// Waits until the unsent bytes drop below one of the two limits, or a connection closes.
-    pub(crate) async fn unsent_fell(&self) {
-        self.unsent_fell.wait().await;
+    pub(crate) async fn until_unsent_decreases(&self) {
+        self.unsent_decreased.wait().await;
     }
 
     /// Wakes waiting tasks so that each can check whether its connection has closed.
-    pub(crate) fn closed(&self) {
-        self.unsent_fell.notify();
+    pub(crate) fn notify_closed(&self) {
+        self.unsent_decreased.notify();
     }
 
     /// Returns whether so many response bytes are unsent that slow clients should be disconnected.
     #[must_use]
-    pub fn is_full_of_answers(&self) -> bool {
+    pub fn has_response_backlog(&self) -> bool {
         self.unsent.get() > self.budget / 4 * 3
     }
 
@@ -296,9 +292,9 @@ impl<P> Buffers<P> {
     }
 
     /// Returns a writer to the pool.
-    pub fn give_writer(&self, mut writer: Writer) {
+    pub fn recycle_writer(&self, mut writer: Writer) {
         let mut replies = self.replies.borrow_mut();
-        if writer.head().len() <= REPLY_BYTES_KEPT_MAX && replies.len() < REPLIES_KEPT_MAX {
+        if writer.head().len() <= POOLED_WRITER_BYTES_MAX && replies.len() < POOLED_WRITERS_MAX {
             writer.clear();
             replies.push(writer);
         }
@@ -307,15 +303,15 @@ impl<P> Buffers<P> {
 
 impl<P> Buffers<P> {
     /// Returns an empty list for the parts of a response.
-    pub(crate) fn parts(&self) -> Vec<Part<P>> {
+    pub(crate) fn parts(&self) -> Vec<ReplyPart<P>> {
         self.parts.borrow_mut().pop().unwrap_or_default()
     }
 
     /// Returns a part list to the pool and releases the record bytes that it references.
-    pub(crate) fn give_parts(&self, mut list: Vec<Part<P>>) {
+    pub(crate) fn recycle_parts(&self, mut list: Vec<ReplyPart<P>>) {
         list.clear();
         let mut parts = self.parts.borrow_mut();
-        if (1..=PARTS_IN_LIST_MAX).contains(&list.capacity()) && parts.len() < PARTS_KEPT_MAX {
+        if (1..=PARTS_IN_LIST_MAX).contains(&list.capacity()) && parts.len() < POOLED_PART_LISTS_MAX {
             parts.push(list);
         }
     }
@@ -333,30 +329,34 @@ mod tests {
         assert_eq!((a.len(), b.len()), (16 * 1024, 32 * 1024));
         assert!(buffers.take(32 * 1024).is_none(), "48 of 64 KiB are in use");
         let at = b.as_ptr();
-        buffers.give(b);
+        buffers.recycle(b);
         let again = buffers.take(32 * 1024).unwrap();
         assert_eq!(again.as_ptr(), at);
-        buffers.give(a);
+        buffers.recycle(a);
     }
 
     #[test]
     fn huge_requests_block_only_other_huge_requests() {
-        let buffers = Buffers::<Vec<u8>>::new(4 << 20).with_giants(6 << 20);
+        let buffers = Buffers::<Vec<u8>>::new(4 << 20).with_huge_limit(6 << 20);
         let (mut first, mut second, mut third, mut other) = (None, None, None, None);
-        let grown = buffers.set_aside(&mut first, 0, 1 << 20).expect("the budget is unused");
-        let first = buffers.set_aside(&mut first, grown, 3 << 20).expect("the only huge request is admitted");
-        assert!(first == 4 << 20 && buffers.is_alone(first));
-        let second = buffers.set_aside(&mut second, 0, 2 << 20).expect("huge requests may total 6 MiB");
-        assert_eq!(buffers.set_aside(&mut third, 0, 2 << 20), None);
-        assert!(buffers.is_awaited(second) && !buffers.is_awaited(1 << 20) && !buffers.is_alone(second));
-        let large = buffers.set_aside(&mut other, 0, 1 << 20).expect("huge requests do not block large ones");
+        let grown = buffers.reserve(&mut first, 0, 1 << 20).expect("the budget is unused");
+        let first = buffers.reserve(&mut first, grown, 3 << 20).expect("the only huge request is admitted");
+        assert!(first == 4 << 20 && buffers.is_only_reservation(first));
+        let second = buffers.reserve(&mut second, 0, 2 << 20).expect("huge requests may total 6 MiB");
+        assert_eq!(buffers.reserve(&mut third, 0, 2 << 20), None);
+        assert!(
+            buffers.has_waiters(second)
+                && !buffers.has_waiters(1 << 20)
+                && !buffers.is_only_reservation(second)
+        );
+        let large = buffers.reserve(&mut other, 0, 1 << 20).expect("huge requests do not block large ones");
         let small = buffers.take(256 * 1024).expect("huge requests do not block small ones");
-        assert!(!buffers.is_tight());
-        buffers.free(first);
-        let third = buffers.set_aside(&mut third, 0, 2 << 20).expect("a huge reservation was released");
-        assert!(!buffers.is_awaited(third));
-        [second, third, large].into_iter().for_each(|bytes| buffers.free(bytes));
-        buffers.give(small);
+        assert!(!buffers.is_under_pressure());
+        buffers.release(first);
+        let third = buffers.reserve(&mut third, 0, 2 << 20).expect("a huge reservation was released");
+        assert!(!buffers.has_waiters(third));
+        [second, third, large].into_iter().for_each(|bytes| buffers.release(bytes));
+        buffers.recycle(small);
         assert_eq!(buffers.held(), 0);
     }
 
@@ -364,30 +364,30 @@ mod tests {
     fn large_requests_leave_a_quarter_of_the_budget_for_small_ones() {
         let buffers = Buffers::<Vec<u8>>::new(4 << 20);
         let mut waiters = [None, None, None, None];
-        let large = waiters.each_mut().map(|waiter| buffers.set_aside(waiter, 0, 1 << 20));
+        let large = waiters.each_mut().map(|waiter| buffers.reserve(waiter, 0, 1 << 20));
         assert_eq!(large, [Some(1 << 20), Some(1 << 20), Some(1 << 20), None]);
         let small: Vec<Vec<u8>> = std::iter::from_fn(|| buffers.take(256 * 1024)).collect();
         assert_eq!((small.len(), buffers.held()), (4, 4 << 20));
-        assert!(buffers.is_tight());
-        small.into_iter().for_each(|buf| buffers.give(buf));
-        buffers.leave(&mut waiters[3]);
-        large.into_iter().flatten().for_each(|bytes| buffers.free(bytes));
+        assert!(buffers.is_under_pressure());
+        small.into_iter().for_each(|buf| buffers.recycle(buf));
+        buffers.leave_queue(&mut waiters[3]);
+        large.into_iter().flatten().for_each(|bytes| buffers.release(bytes));
     }
 
     #[test]
     fn reservations_are_granted_in_fifo_order() {
-        let buffers = Buffers::<Vec<u8>>::new(1 << 20).with_giants(3 << 20);
+        let buffers = Buffers::<Vec<u8>>::new(1 << 20).with_huge_limit(3 << 20);
         let (mut first, mut waiting, mut late) = (None, None, None);
-        let held = buffers.set_aside(&mut first, 0, 2 << 20).expect("the budget is unused");
-        assert_eq!(buffers.set_aside(&mut waiting, 0, 2 << 20), None);
-        assert_eq!(buffers.set_aside(&mut late, 0, 512 * 1024), None, "fits, but is not first in the queue");
-        buffers.free(held);
-        assert_eq!(buffers.set_aside(&mut late, 0, 512 * 1024), None);
-        let held = buffers.set_aside(&mut waiting, 0, 2 << 20).expect("first in the queue");
-        let small = buffers.set_aside(&mut late, 0, 512 * 1024).expect("first in the queue");
-        assert_eq!(buffers.set_aside(&mut waiting, 0, 1 << 20), None);
-        buffers.leave(&mut waiting);
-        assert!(!buffers.is_awaited(1 << 20), "the last waiter left the queue");
-        buffers.free(held + small);
+        let held = buffers.reserve(&mut first, 0, 2 << 20).expect("the budget is unused");
+        assert_eq!(buffers.reserve(&mut waiting, 0, 2 << 20), None);
+        assert_eq!(buffers.reserve(&mut late, 0, 512 * 1024), None, "fits, but is not first in the queue");
+        buffers.release(held);
+        assert_eq!(buffers.reserve(&mut late, 0, 512 * 1024), None);
+        let held = buffers.reserve(&mut waiting, 0, 2 << 20).expect("first in the queue");
+        let small = buffers.reserve(&mut late, 0, 512 * 1024).expect("first in the queue");
+        assert_eq!(buffers.reserve(&mut waiting, 0, 1 << 20), None);
+        buffers.leave_queue(&mut waiting);
+        assert!(!buffers.has_waiters(1 << 20), "the last waiter left the queue");
+        buffers.release(held + small);
     }
 }

@@ -10,8 +10,8 @@ use super::outbox::Outbox;
 use super::reply::Reply;
 use crate::base::{CoreId, Instant};
 use crate::io::Runtime;
-use crate::node::connection::piece::Piece;
-use crate::node::measure::counters::Reason;
+use crate::node::connection::piece::RecordBytes;
+use crate::node::measure::counters::CloseReason;
 use crate::security::Who;
 
 /// The client at the remote end of a connection.
@@ -22,23 +22,23 @@ pub struct Client {
     /// The index of the listener that accepted the connection.
     pub listener: usize,
     /// When the connection last migrated from another core.
-    pub moved: Option<Instant>,
+    pub migrated_at: Option<Instant>,
     /// The client's identity, if it has been established.
-    pub known: Option<Known>,
+    pub identity: Option<ClientIdentity>,
 }
 
 /// A client's identity, established by its TLS certificate or by SASL.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Known {
+pub struct ClientIdentity {
     /// The client's principal and address.
-    pub who: Who,
+    pub caller: Who,
     /// The SASL mechanism, if the client authenticated with SASL.
     pub mechanism: Option<Mechanism>,
 }
 
 /// A connection that is migrating to another core. It has no outstanding responses.
 #[derive(Debug)]
-pub struct Moving<R: Runtime> {
+pub struct MigratingConnection<R: Runtime> {
     /// The connection's socket.
     pub socket: R::Socket,
     /// The connected client.
@@ -49,12 +49,12 @@ pub struct Moving<R: Runtime> {
 
 /// The result of passing a request frame to [`Service::handle`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Handled {
+pub enum FrameOutcome {
     /// This core accepted the request. Its response is either queued or will be completed later.
-    Here,
+    Accepted,
     /// The request was not processed. The connection should migrate to the given core, which will handle this request
     /// and all later ones.
-    BelongsTo(CoreId),
+    MigrateTo(CoreId),
 }
 
 /// Processes request frames on behalf of the network layer.
@@ -71,14 +71,19 @@ pub trait Service<R: Runtime>: Clone + 'static {
     fn open(&self, client: Client) -> Self::Session;
 
     /// Returns the client's current identity, so that it can be carried over when the connection migrates.
-    fn known(&self, session: &Self::Session) -> Option<Known>;
+    fn known(&self, session: &Self::Session) -> Option<ClientIdentity>;
 
     /// Returns whether the client still has to authenticate. Until it does, stricter size limits and timeouts apply.
     fn is_stranger(&self, session: &Self::Session) -> bool;
 
     /// Builds the error response to an oversized frame of `len` bytes, of which only the prefix `start` was received.
     /// The caller sends it after reading and discarding the rest. On `None` the caller closes the connection.
-    fn refusal(&self, start: &[u8], len: usize, out: &Outbox<Piece<R>>) -> Option<Reply<Piece<R>>>;
+    fn refusal(
+        &self,
+        start: &[u8],
+        len: usize,
+        out: &Outbox<RecordBytes<R>>,
+    ) -> Option<Reply<RecordBytes<R>>>;
 
     /// Processes one request frame. Unless the request has no response, this reserves an outbox slot and completes it
     /// now or later. The next frame is processed when this returns, so order-sensitive work must be done by then.
@@ -89,9 +94,9 @@ pub trait Service<R: Runtime>: Clone + 'static {
         &self,
         session: &mut Self::Session,
         frame: &[u8],
-        out: &Rc<Outbox<Piece<R>>>,
-    ) -> Result<Handled, Reason>;
+        out: &Rc<Outbox<RecordBytes<R>>>,
+    ) -> Result<FrameOutcome, CloseReason>;
 
     /// Migrates a connection to core `to`.
-    fn send(&self, to: CoreId, connection: Moving<R>);
+    fn send(&self, to: CoreId, connection: MigratingConnection<R>);
 }

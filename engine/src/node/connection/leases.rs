@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::base::Signal;
-use crate::node::turns::queue::{Turn, Turns};
+use crate::node::turns::queue::{QueuePosition, WaitQueue};
 
 /// Counts the cores' read-memory budgets that are nearly exhausted.
 ///
 /// A stalled consumer pins memory on every core that lent it buffers, so all cores need to see the pressure. The
 /// counter is written only when a budget crosses its threshold, not for each response.
 #[derive(Clone, Debug, Default)]
-pub struct TightCores(Arc<AtomicUsize>);
+pub struct ReadMemoryPressure(Arc<AtomicUsize>);
 
 /// Limits the memory that one core's responses may hold until they are sent. Each core has two budgets:
 ///
@@ -28,8 +28,8 @@ pub struct LeaseBudget {
     limit: usize,
     held: Cell<usize>,
     freed: Signal,
-    turns: Turns,
-    tight_cores: TightCores,
+    waiters: WaitQueue,
+    pressure: ReadMemoryPressure,
 }
 
 /// The minimum allowance of log memory per response while any budget remains, in bytes.
@@ -52,19 +52,19 @@ const SMALL_SHARE: usize = 8;
 impl LeaseBudget {
     /// Creates a budget of `limit` bytes that reports to the broker-wide `pressure` counter.
     #[must_use]
-    pub fn new(limit: usize, pressure: TightCores) -> Rc<LeaseBudget> {
-        let (held, freed, waiters) = (Cell::new(0), Signal::new(), Turns::default());
-        Rc::new(LeaseBudget { limit, held, freed, turns: waiters, tight_cores: pressure })
+    pub fn new(limit: usize, pressure: ReadMemoryPressure) -> Rc<LeaseBudget> {
+        let (held, freed, waiters) = (Cell::new(0), Signal::new(), WaitQueue::default());
+        Rc::new(LeaseBudget { limit, held, freed, waiters, pressure })
     }
 
-    fn left(&self) -> usize {
+    fn remaining(&self) -> usize {
         self.limit.saturating_sub(self.held.get())
     }
 
     /// Returns how many bytes of log memory one response may pin now, or 0 if the budget is exhausted.
     #[must_use]
     pub fn allowance(&self) -> usize {
-        match self.left() {
+        match self.remaining() {
             0 => 0,
             remaining => (remaining / LOG_SHARE).max(LOG_BYTES_MIN),
         }
@@ -79,7 +79,7 @@ impl LeaseBudget {
 
     /// Returns how many bytes of copies one response may hold when the budget is otherwise unused.
     #[must_use]
-    pub fn most(&self) -> usize {
+    pub fn response_bytes_max(&self) -> usize {
         self.share_of(self.limit)
     }
 
@@ -89,24 +89,24 @@ impl LeaseBudget {
 
     /// Reserves up to `requested` bytes. Returns `None` if the budget is exhausted or other fetches are waiting.
     #[must_use]
-    pub fn try_take(self: &Rc<Self>, requested: usize) -> Option<LeaseGuard> {
-        if self.turns.is_empty() { self.take(requested) } else { None }
+    pub fn try_reserve(self: &Rc<Self>, requested: usize) -> Option<LeaseGuard> {
+        if self.waiters.is_empty() { self.reserve_if_available(requested) } else { None }
     }
 
-    fn take(self: &Rc<Self>, requested: usize) -> Option<LeaseGuard> {
-        let remaining = self.left();
+    fn reserve_if_available(self: &Rc<Self>, requested: usize) -> Option<LeaseGuard> {
+        let remaining = self.remaining();
         let fits = self.held.get() == 0 || remaining >= requested.min(SMALL_BYTES);
         fits.then(|| self.charge(requested.min(self.share_of(remaining))))
     }
 
     /// Like [`LeaseBudget::try_reserve`], but waits for memory in FIFO order, so that consumers that fetch frequently
     /// cannot starve the others.
-    pub async fn take_in_turn(self: &Rc<Self>, requested: usize) -> LeaseGuard {
-        let waiter = Place { budget: self, turn: Some(self.turns.join()) };
+    pub async fn reserve(self: &Rc<Self>, requested: usize) -> LeaseGuard {
+        let waiter = LeaseWaiter { budget: self, position: Some(self.waiters.join()) };
         loop {
             let freed = self.freed.wait();
-            if self.turns.is_next(waiter.turn.as_ref())
-                && let Some(lease) = self.take(requested)
+            if self.waiters.is_next(waiter.position.as_ref())
+                && let Some(lease) = self.reserve_if_available(requested)
             {
                 return lease;
             }
@@ -116,20 +116,20 @@ impl LeaseBudget {
 
     /// Returns whether any core is so short of read memory that stalled consumers should be disconnected.
     #[must_use]
-    pub fn is_tight(&self) -> bool {
-        self.tight_cores.0.load(Ordering::Relaxed) > 0
+    pub fn is_under_pressure(&self) -> bool {
+        self.pressure.0.load(Ordering::Relaxed) > 0
     }
 
-    fn is_tight_here(&self) -> bool {
+    fn is_nearly_exhausted(&self) -> bool {
         self.held.get() > self.limit / 4 * 3
     }
 
-    fn hold(&self, bytes: usize) {
-        let before = self.is_tight_here();
+    fn set_held(&self, bytes: usize) {
+        let before = self.is_nearly_exhausted();
         self.held.set(bytes);
-        match (before, self.is_tight_here()) {
-            (false, true) => self.tight_cores.0.fetch_add(1, Ordering::Relaxed),
-            (true, false) => self.tight_cores.0.fetch_sub(1, Ordering::Relaxed),
+        match (before, self.is_nearly_exhausted()) {
+            (false, true) => self.pressure.0.fetch_add(1, Ordering::Relaxed),
+            (true, false) => self.pressure.0.fetch_sub(1, Ordering::Relaxed),
             _ => return,
         };
     }
@@ -143,21 +143,21 @@ impl LeaseBudget {
     /// Charges `bytes` until the guard drops.
     #[must_use]
     pub fn charge(self: &Rc<Self>, bytes: usize) -> LeaseGuard {
-        self.hold(self.held.get() + bytes);
+        self.set_held(self.held.get() + bytes);
         LeaseGuard { budget: self.clone(), bytes }
     }
 }
 
 /// A waiting fetch's queue position, released when its future completes or is dropped.
-struct Place<'a> {
+struct LeaseWaiter<'a> {
     budget: &'a LeaseBudget,
-    turn: Option<Turn>,
+    position: Option<QueuePosition>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for LeaseWaiter<'_> {
     fn drop(&mut self) {
-        if let Some(position) = self.turn.take() {
-            self.budget.turns.leave(position);
+        if let Some(position) = self.position.take() {
+            self.budget.waiters.leave(position);
             self.budget.freed.notify();
         }
     }
@@ -183,28 +183,28 @@ impl LeaseGuard {
     }
 
     /// Merges the charge of `other`, which must belong to the same budget, into this guard.
-    pub fn take_over(&mut self, mut other: LeaseGuard) {
+    pub fn merge(&mut self, mut other: LeaseGuard) {
         let bytes = std::mem::take(&mut other.bytes);
         self.bytes += bytes;
     }
 
     /// Adjusts the charge to the bytes actually used.
     pub fn resize(&mut self, bytes: usize) {
-        self.budget.hold(self.budget.held.get() - self.bytes + bytes);
+        self.budget.set_held(self.budget.held.get() - self.bytes + bytes);
         self.bytes = bytes;
     }
 }
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
-        self.budget.hold(self.budget.held.get() - self.bytes);
+        self.budget.set_held(self.budget.held.get() - self.bytes);
         self.budget.freed.notify();
     }
 }
 
 /// The budget charges that a response holds until it is sent.
 #[derive(Debug)]
-pub struct Held {
+pub struct ResponseLeases {
     /// The charge for pinned log memory.
     pub log: LeaseGuard,
     /// The charge for heap copies, if any.
@@ -219,35 +219,35 @@ mod tests {
 
     #[test]
     fn waiting_fetches_get_memory_in_fifo_order() {
-        let budget = LeaseBudget::new(1 << 20, TightCores::default());
+        let budget = LeaseBudget::new(1 << 20, ReadMemoryPressure::default());
         let held = budget.charge(1 << 20);
         let mut cx = Context::from_waker(Waker::noop());
-        let mut first = Box::pin(budget.take_in_turn(1 << 20));
-        let mut second = Box::pin(budget.take_in_turn(1000));
+        let mut first = Box::pin(budget.reserve(1 << 20));
+        let mut second = Box::pin(budget.reserve(1000));
         assert!(first.as_mut().poll(&mut cx).is_pending() && second.as_mut().poll(&mut cx).is_pending());
         drop(held);
-        assert!(budget.try_take(1000).is_none(), "two fetches are waiting");
+        assert!(budget.try_reserve(1000).is_none(), "two fetches are waiting");
         assert!(second.as_mut().poll(&mut cx).is_pending(), "fits, but is not first in the queue");
         assert!(first.as_mut().poll(&mut cx).is_ready());
         drop(first);
         assert!(second.as_mut().poll(&mut cx).is_ready());
         drop(second);
-        assert!(budget.try_take(1000).is_some());
+        assert!(budget.try_reserve(1000).is_some());
     }
 
     #[test]
     fn stalled_consumers_leave_memory_for_others() {
-        let budget = LeaseBudget::new(128 << 20, TightCores::default());
-        let all = budget.try_take(50 << 20).expect("the budget is unused");
+        let budget = LeaseBudget::new(128 << 20, ReadMemoryPressure::default());
+        let all = budget.try_reserve(50 << 20).expect("the budget is unused");
         assert_eq!(all.bytes(), 50 << 20, "a single fetch gets the default fetch.max.bytes");
         drop(all);
         let stalled: Vec<LeaseGuard> =
-            (0..50).map(|_| budget.try_take(50 << 20).expect("50 stalled fetches fit")).collect();
-        assert!(budget.is_tight());
-        assert_eq!(budget.try_take(1000).map(|lease| lease.bytes()), Some(1000));
+            (0..50).map(|_| budget.try_reserve(50 << 20).expect("50 stalled fetches fit")).collect();
+        assert!(budget.is_under_pressure());
+        assert_eq!(budget.try_reserve(1000).map(|lease| lease.bytes()), Some(1000));
         drop(stalled);
-        assert_eq!((budget.held(), budget.is_tight()), (0, false));
-        let log = LeaseBudget::new(32 << 20, TightCores::default());
+        assert_eq!((budget.held(), budget.is_under_pressure()), (0, false));
+        let log = LeaseBudget::new(32 << 20, ReadMemoryPressure::default());
         assert_eq!(log.allowance(), 8 << 20);
         let _all = log.charge(32 << 20);
         assert_eq!(log.allowance(), 0);
@@ -255,22 +255,22 @@ mod tests {
 
     #[test]
     fn a_single_fetch_is_admitted_however_small_the_budget() {
-        let budget = LeaseBudget::new(1000, TightCores::default());
-        let lease = budget.try_take(1 << 20).expect("the budget is unused");
-        assert_eq!((lease.bytes(), budget.most()), (SMALL_BYTES, SMALL_BYTES));
-        assert!(budget.try_take(1).is_none());
+        let budget = LeaseBudget::new(1000, ReadMemoryPressure::default());
+        let lease = budget.try_reserve(1 << 20).expect("the budget is unused");
+        assert_eq!((lease.bytes(), budget.response_bytes_max()), (SMALL_BYTES, SMALL_BYTES));
+        assert!(budget.try_reserve(1).is_none());
     }
 
     #[test]
     fn memory_pressure_is_visible_on_all_cores() {
-        let cores = TightCores::default();
+        let cores = ReadMemoryPressure::default();
         let [lender, borrower] = [1 << 20, 1 << 20].map(|limit| LeaseBudget::new(limit, cores.clone()));
         let mut lent = lender.charge(1 << 20);
-        assert!(borrower.is_tight());
+        assert!(borrower.is_under_pressure());
         let own = borrower.charge(1 << 20);
         lent.resize(1000);
-        assert!(lender.is_tight(), "the borrower's budget is still exhausted");
+        assert!(lender.is_under_pressure(), "the borrower's budget is still exhausted");
         drop(own);
-        assert!(!lender.is_tight() && !borrower.is_tight());
+        assert!(!lender.is_under_pressure() && !borrower.is_under_pressure());
     }
 }

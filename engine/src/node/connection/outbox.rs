@@ -15,37 +15,37 @@ use smallvec::SmallVec;
 use super::buffers::Buffers;
 use super::reply::Reply;
 use crate::base::{Instant, Signal};
-use crate::node::limits::{REPLY_BYTES_MAX, SLOTS_MAX};
-use crate::node::measure::counters::Reason;
-use crate::node::measure::stages::Timed;
+use crate::node::limits::{IN_FLIGHT_REQUESTS_MAX, REPLY_BYTES_MAX};
+use crate::node::measure::counters::CloseReason;
+use crate::node::measure::stages::ResponseTiming;
 
 /// The maximum number of slices in one vectored send.
 const PARTS_MAX: usize = 64;
 
 /// A reserved position in a connection's response order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Slot(u64);
+pub struct ResponseSlot(u64);
 
 /// The socket that an outbox writes to.
-pub trait Link {
+pub trait OutboxSocket {
     /// Sends the completed responses at the front of the queue.
     fn flush(self: Rc<Self>);
     /// Closes the socket immediately and discards unsent responses.
-    fn close(&self, reason: Reason);
+    fn close(&self, reason: CloseReason);
 }
 
 /// A connection's responses that are waiting for an earlier response or for the socket.
 pub struct Outbox<P> {
     buffers: Rc<Buffers<P>>,
-    queue: RefCell<Queue<P>>,
+    queue: RefCell<ResponseQueue<P>>,
     space: Signal,
     closed: Cell<bool>,
-    link: OnceCell<Weak<dyn Link>>,
+    socket: OnceCell<Weak<dyn OutboxSocket>>,
     arrived: Cell<Instant>,
 }
 
-struct Queue<P> {
-    places: VecDeque<Option<Reply<P>>>,
+struct ResponseQueue<P> {
+    slots: VecDeque<Option<Reply<P>>>,
     /// The sequence number of the front slot.
     first: u64,
     /// The next unsent byte of the front response is at `offset` within this part.
@@ -54,10 +54,10 @@ struct Queue<P> {
     bytes: usize,
 }
 
-impl<P> Default for Queue<P> {
+impl<P> Default for ResponseQueue<P> {
     fn default() -> Self {
-        Queue {
-            places: Default::default(),
+        ResponseQueue {
+            slots: Default::default(),
             first: Default::default(),
             part: Default::default(),
             offset: Default::default(),
@@ -75,7 +75,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             queue: RefCell::default(),
             space: Signal::new(),
             closed: Cell::new(false),
-            link: OnceCell::new(),
+            socket: OnceCell::new(),
             arrived: Cell::default(),
         }
     }
@@ -84,8 +84,8 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     ///
     /// # Panics
     /// If it is already attached.
-    pub fn attach(&self, socket: Weak<dyn Link>) {
-        assert!(self.link.set(socket).is_ok(), "outbox is already attached to a socket");
+    pub fn attach(&self, socket: Weak<dyn OutboxSocket>) {
+        assert!(self.socket.set(socket).is_ok(), "outbox is already attached to a socket");
     }
 
     /// Returns the core's buffer pools.
@@ -95,7 +95,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     }
 
     /// Records the time at which request bytes were received.
-    pub fn received(&self, at: Instant) {
+    pub fn set_arrived(&self, at: Instant) {
         self.arrived.set(at);
     }
 
@@ -106,10 +106,10 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     }
 
     /// Reserves the next position in the response order.
-    pub fn reserve(&self) -> Slot {
+    pub fn reserve(&self) -> ResponseSlot {
         let mut queue = self.queue.borrow_mut();
-        queue.places.push_back(None);
-        Slot(queue.first + queue.places.len() as u64 - 1)
+        queue.slots.push_back(None);
+        ResponseSlot(queue.first + queue.slots.len() as u64 - 1)
     }
 
     /// Stores the response for `slot`, to be sent by a later [`Outbox::flush`]. If the connection is closed, the
@@ -117,16 +117,16 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     ///
     /// # Panics
     /// If the slot was already completed.
-    pub fn complete(&self, slot: Slot, reply: Reply<P>) {
+    pub fn complete(&self, slot: ResponseSlot, reply: Reply<P>) {
         if self.closed.get() {
             reply.recycle(&self.buffers);
             return;
         }
         let mut queue = self.queue.borrow_mut();
         queue.bytes += reply.bytes();
-        self.buffers.answered(reply.own_bytes());
+        self.buffers.add_unsent(reply.encoded_bytes());
         let index = (slot.0 - queue.first) as usize;
-        let before = queue.places[index].replace(reply);
+        let before = queue.slots[index].replace(reply);
         assert!(before.is_none(), "slot {slot:?} was completed twice");
     }
 
@@ -138,14 +138,14 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
 
     /// Sends the completed responses at the front of the queue.
     pub fn flush(&self) {
-        if let Some(socket) = self.link.get().and_then(Weak::upgrade) {
+        if let Some(socket) = self.socket.get().and_then(Weak::upgrade) {
             socket.flush();
         }
     }
 
     /// Closes the connection and discards unsent responses.
-    pub fn close(&self, reason: Reason) {
-        if let Some(socket) = self.link.get().and_then(Weak::upgrade) {
+    pub fn close(&self, reason: CloseReason) {
+        if let Some(socket) = self.socket.get().and_then(Weak::upgrade) {
             socket.close(reason);
         }
     }
@@ -160,34 +160,34 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     pub fn abandon(&self) {
         self.closed.set(true);
         let mut queue = self.queue.borrow_mut();
-        let unsent = queue.places.drain(..).flatten().map(|reply| reply.own_bytes()).sum();
+        let unsent = queue.slots.drain(..).flatten().map(|reply| reply.encoded_bytes()).sum();
         queue.bytes = 0;
         drop(queue);
-        self.buffers.sent(unsent);
-        self.buffers.closed();
+        self.buffers.remove_unsent(unsent);
+        self.buffers.notify_closed();
         self.space.notify();
     }
 
     /// Returns whether every reserved slot has been completed and sent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.queue.borrow().places.is_empty()
+        self.queue.borrow().slots.is_empty()
     }
 
     /// Returns whether the limits on outstanding requests and unsent bytes allow another request to be processed.
     #[must_use]
     pub fn has_space(&self) -> bool {
         let queue = self.queue.borrow();
-        queue.places.len() < SLOTS_MAX
+        queue.slots.len() < IN_FLIGHT_REQUESTS_MAX
             && queue.bytes < REPLY_BYTES_MAX
-            && self.buffers.has_room_for_answer(queue.bytes)
+            && self.buffers.has_response_capacity(queue.bytes)
     }
 
     /// Waits until another request may be processed or the connection closes.
     pub async fn until_space(&self) {
         while !self.is_closed() && !self.has_space() {
             // The unsent bytes of other connections count too, so also wait on the core-wide signal.
-            let (mut own, mut all) = (pin!(self.space.wait()), pin!(self.buffers.unsent_fell()));
+            let (mut own, mut all) = (pin!(self.space.wait()), pin!(self.buffers.until_unsent_decreases()));
             std::future::poll_fn(|cx| match own.as_mut().poll(cx) {
                 Poll::Ready(()) => Poll::Ready(()),
                 Poll::Pending => all.as_mut().poll(cx),
@@ -210,7 +210,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         let mut iov: SmallVec<[IoSlice<'_>; PARTS_MAX]> = SmallVec::new();
         let mut bytes = 0;
         let (mut part, mut offset) = (queue.part, queue.offset);
-        'full: for slot in &queue.places {
+        'full: for slot in &queue.slots {
             let Some(reply) = slot else { break };
             for index in part..reply.parts() {
                 let rest = &reply.part(index)[offset..];
@@ -231,12 +231,11 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
     ///
     /// # Panics
     /// If `sent` exceeds the bytes that were ready.
-    pub fn advance(&self, mut sent: usize, mut on_sent: impl FnMut(&Timed)) {
+    pub fn advance(&self, mut sent: usize, mut on_sent: impl FnMut(&ResponseTiming)) {
         let mut queue = self.queue.borrow_mut();
         let mut unsent = 0;
         while sent > 0 {
-            let reply =
-                queue.places.front().and_then(Option::as_ref).expect("only complete replies are sent");
+            let reply = queue.slots.front().and_then(Option::as_ref).expect("only complete replies are sent");
             let left = reply.part(queue.part).len() - queue.offset;
             let parts = reply.parts();
             if sent < left {
@@ -247,17 +246,17 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
             queue.offset = 0;
             queue.part += 1;
             if queue.part == parts {
-                let reply = queue.places.pop_front().flatten().expect("the front slot was checked above");
+                let reply = queue.slots.pop_front().flatten().expect("the front slot was checked above");
                 queue.first += 1;
                 queue.part = 0;
                 queue.bytes -= reply.bytes();
-                unsent += reply.own_bytes();
+                unsent += reply.encoded_bytes();
                 reply.stages().iter().for_each(&mut on_sent);
                 reply.recycle(&self.buffers);
             }
         }
         drop(queue);
-        self.buffers.sent(unsent);
+        self.buffers.remove_unsent(unsent);
         self.space.notify();
     }
 }
@@ -321,13 +320,13 @@ mod tests {
         other.abandon();
         assert!(quick.has_space() && slow.has_space());
         slow.advance(600, |_| {});
-        assert!(!buffers.is_full_of_answers());
+        assert!(!buffers.has_response_backlog());
     }
 
     #[test]
     fn outstanding_requests_and_unsent_bytes_apply_backpressure() {
         let outbox = Outbox::new(Rc::new(Buffers::<Vec<u8>>::new(1 << 20)));
-        for _ in 0..SLOTS_MAX {
+        for _ in 0..IN_FLIGHT_REQUESTS_MAX {
             assert!(outbox.has_space());
             outbox.reserve();
         }

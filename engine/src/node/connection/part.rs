@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// One contiguous part of a response: a range of its encoded buffer, or record bytes stored elsewhere.
-pub(crate) enum Part<P> {
-    Head(Range<usize>),
-    Piece(P),
+pub(crate) enum ReplyPart<P> {
+    Encoded(Range<usize>),
+    Records(P),
 }

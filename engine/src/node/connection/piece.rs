@@ -5,9 +5,9 @@ use std::rc::Rc;
 use crate::io::{Chunk, Loan, Runtime, Slice};
 
 /// A contiguous run of record bytes, usually sent directly from log memory without copying.
-pub enum Piece<R: Runtime> {
+pub enum RecordBytes<R: Runtime> {
     /// A slice of this core's log memory.
-    Own(Slice<Chunk<R>>),
+    Local(Slice<Chunk<R>>),
     /// A slice lent by another core.
     Lent {
         /// The loan that keeps the slice alive.
@@ -19,30 +19,30 @@ pub enum Piece<R: Runtime> {
     Copied(Rc<Vec<u8>>),
 }
 
-impl<R: Runtime> Piece<R> {
+impl<R: Runtime> RecordBytes<R> {
     /// Returns the record bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         match self {
-            Piece::Own(slice) => slice,
-            Piece::Lent { loan, index } => loan.bytes(*index),
-            Piece::Copied(bytes) => bytes,
+            RecordBytes::Local(slice) => slice,
+            RecordBytes::Lent { loan, index } => loan.bytes(*index),
+            RecordBytes::Copied(bytes) => bytes,
         }
     }
 }
 
-impl<R: Runtime> AsRef<[u8]> for Piece<R> {
+impl<R: Runtime> AsRef<[u8]> for RecordBytes<R> {
     fn as_ref(&self) -> &[u8] {
         self.bytes()
     }
 }
 
-impl<R: Runtime> Clone for Piece<R> {
+impl<R: Runtime> Clone for RecordBytes<R> {
     fn clone(&self) -> Self {
         match self {
-            Piece::Own(slice) => Piece::Own(slice.clone()),
-            Piece::Lent { loan, index } => Piece::Lent { loan: loan.clone(), index: *index },
-            Piece::Copied(bytes) => Piece::Copied(bytes.clone()),
+            RecordBytes::Local(slice) => RecordBytes::Local(slice.clone()),
+            RecordBytes::Lent { loan, index } => RecordBytes::Lent { loan: loan.clone(), index: *index },
+            RecordBytes::Copied(bytes) => RecordBytes::Copied(bytes.clone()),
         }
     }
 }

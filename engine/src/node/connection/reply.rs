@@ -4,18 +4,18 @@
 use wire::{Segment, Writer};
 
 use super::buffers::Buffers;
-use super::leases::Held;
-use super::part::Part;
+use super::leases::ResponseLeases;
+use super::part::ReplyPart;
 use crate::base::Instant;
-use crate::node::measure::stages::Timed;
+use crate::node::measure::stages::ResponseTiming;
 
 /// A complete response frame, ready to send.
 pub struct Reply<P> {
     writer: Writer,
     /// Empty if the writer holds the entire frame.
-    parts: Vec<Part<P>>,
-    held: Option<Held>,
-    timed: Option<Timed>,
+    parts: Vec<ReplyPart<P>>,
+    leases: Option<ResponseLeases>,
+    timed: Option<ResponseTiming>,
 }
 
 impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
@@ -26,7 +26,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
     #[must_use]
     pub fn new(writer: Writer) -> Reply<P> {
         assert!(writer.splices().is_empty(), "writer has splices but no record bytes were supplied");
-        Reply { writer, parts: Vec::new(), held: None, timed: None }
+        Reply { writer, parts: Vec::new(), leases: None, timed: None }
     }
 
     /// Creates a response with record bytes. `fill` is called with the index of each splice (a placeholder in
@@ -38,31 +38,31 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
     pub fn with_records<'a, I: Iterator<Item = &'a P>>(
         buffers: &Buffers<P>,
         writer: Writer,
-        leases: Held,
+        leases: ResponseLeases,
         mut fill: impl FnMut(usize) -> I,
     ) -> Reply<P> {
         let mut parts = buffers.parts();
         for segment in writer.segments() {
             match segment {
-                Segment::Head(range) => parts.push(Part::Head(range)),
+                Segment::Head(range) => parts.push(ReplyPart::Encoded(range)),
                 Segment::Splice { index, bytes } => {
                     let mut left = bytes;
                     for piece in fill(index) {
                         left = left
                             .checked_sub(piece.as_ref().len())
                             .expect("record bytes exceed the splice length");
-                        parts.push(Part::Piece(piece.clone()));
+                        parts.push(ReplyPart::Records(piece.clone()));
                     }
                     assert_eq!(left, 0, "record bytes do not fill the splice");
                 }
             }
         }
-        Reply { writer, parts, held: Some(leases), timed: None }
+        Reply { writer, parts, leases: Some(leases), timed: None }
     }
 
     /// Attaches timing information, so that the request's latency is recorded once the response is sent.
     #[must_use]
-    pub fn timed(self, timed: Timed) -> Reply<P> {
+    pub fn timed(self, timed: ResponseTiming) -> Reply<P> {
         Reply { timed: Some(timed), ..self }
     }
 
@@ -70,7 +70,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
     ///
     /// # Panics
     /// If the range is outside the encoded buffer.
-    pub(crate) fn put(&mut self, at: usize, bytes: &[u8]) {
+    pub(crate) fn overwrite(&mut self, at: usize, bytes: &[u8]) {
         let mut head = std::mem::take(&mut self.writer).into_head();
         head[at..at + bytes.len()].copy_from_slice(bytes);
         self.writer = Writer::with_buffer(head);
@@ -85,7 +85,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
 
     /// Returns the latency stages that end when the response has been sent.
     #[must_use]
-    pub fn stages(&self) -> Option<Timed> {
+    pub fn stages(&self) -> Option<ResponseTiming> {
         self.timed
     }
 
@@ -97,7 +97,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
 
     /// Returns the size of the frame, excluding record bytes.
     #[must_use]
-    pub fn own_bytes(&self) -> usize {
+    pub fn encoded_bytes(&self) -> usize {
         self.writer.head().len()
     }
 
@@ -112,15 +112,15 @@ impl<P: AsRef<[u8]> + Clone + 'static> Reply<P> {
     pub fn part(&self, index: usize) -> &[u8] {
         match self.parts.get(index) {
             None => self.writer.head(),
-            Some(Part::Head(range)) => &self.writer.head()[range.clone()],
-            Some(Part::Piece(piece)) => piece.as_ref(),
+            Some(ReplyPart::Encoded(range)) => &self.writer.head()[range.clone()],
+            Some(ReplyPart::Records(piece)) => piece.as_ref(),
         }
     }
 
     /// Returns the buffers to the pool and releases the leases.
     pub fn recycle(self, buffers: &Buffers<P>) {
-        buffers.give_parts(self.parts);
-        buffers.give_writer(self.writer);
-        drop(self.held);
+        buffers.recycle_parts(self.parts);
+        buffers.recycle_writer(self.writer);
+        drop(self.leases);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::base::CoreId;
 
 /// A connection does not migrate to a core that has at least this many more connections than its current core.
-const MORE_MAX: usize = 4;
+const IMBALANCE_MAX: usize = 4;
 
 /// The number of connections on each core. Updated only when a connection opens, closes or migrates.
 #[derive(Clone, Debug)]
@@ -29,11 +29,11 @@ impl ConnectionSlots {
     /// Registers a connection on `core`.
     #[must_use]
     pub fn take(&self, core: CoreId) -> ConnectionSlot {
-        self.of(core).fetch_add(1, Ordering::Relaxed);
+        self.counter(core).fetch_add(1, Ordering::Relaxed);
         ConnectionSlot { slots: self.clone(), core }
     }
 
-    fn of(&self, core: CoreId) -> &AtomicUsize {
+    fn counter(&self, core: CoreId) -> &AtomicUsize {
         &self.0[usize::from(core.0)]
     }
 }
@@ -41,9 +41,9 @@ impl ConnectionSlots {
 impl ConnectionSlot {
     /// Returns whether this connection can migrate to `core` without unbalancing the cores too much.
     #[must_use]
-    pub fn may_change_to(&self, core: CoreId) -> bool {
-        let count = |core| self.slots.of(core).load(Ordering::Relaxed);
-        count(core) < count(self.core) + MORE_MAX
+    pub fn can_migrate_to(&self, core: CoreId) -> bool {
+        let count = |core| self.slots.counter(core).load(Ordering::Relaxed);
+        count(core) < count(self.core) + IMBALANCE_MAX
     }
 
     /// Returns the core that serves the connection.
@@ -55,7 +55,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.slots.of(self.core).fetch_sub(1, Ordering::Relaxed);
+        self.slots.counter(self.core).fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -68,11 +68,11 @@ mod tests {
         let slots = ConnectionSlots::new(2);
         let (source, target) = (CoreId(0), CoreId(1));
         let slot = slots.take(source);
-        let mut others: Vec<ConnectionSlot> = (0..MORE_MAX).map(|_| slots.take(target)).collect();
-        assert!(slot.may_change_to(target));
+        let mut others: Vec<ConnectionSlot> = (0..IMBALANCE_MAX).map(|_| slots.take(target)).collect();
+        assert!(slot.can_migrate_to(target));
         others.push(slots.take(target));
-        assert!(!slot.may_change_to(target));
+        assert!(!slot.can_migrate_to(target));
         others.pop();
-        assert!(slot.may_change_to(target), "a connection on the target core closed");
+        assert!(slot.can_migrate_to(target), "a connection on the target core closed");
     }
 }

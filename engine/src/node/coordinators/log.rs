@@ -2,24 +2,24 @@
 
 use std::time::Duration;
 
-use super::machine::{Machine, Unsaved};
+use super::machine::{CoordinatorMachine, CoordinatorWriteError};
 use crate::base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
 use crate::io::Runtime;
 use crate::log::producers::ProducerError;
 use crate::node::core::Core;
 use crate::record::{BatchHeader, EndMarker, Records, payload};
-use crate::shard::{AppendError, Appended, FetchError, Load, Marker, Purpose, Ticket};
+use crate::shard::{AppendError, AppendPurpose, Appended, FetchError, LogLoader, Marker, Ticket};
 
 /// The limit on a batch's decompressed size. Ringlog does not compress coordinator batches, but Kafka may.
-const INFLATED_BYTES_MAX: usize = 64 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// How often a loading coordinator checks whether a corrupt range has been repaired.
 const REPAIR_POLL: Duration = Duration::from_millis(200);
 
 /// Why a coordinator's append was not confirmed.
-pub(crate) enum NotAppended {
+pub(crate) enum CoordinatorAppendFailure {
     /// The append was rejected, or the leadership was lost before it was committed.
-    Refused(Unsaved),
+    Refused(CoordinatorWriteError),
     /// The shard went offline after accepting the records. It retries the write until this ticket is durable.
     InDoubt(Ticket),
 }
@@ -34,15 +34,15 @@ pub(crate) async fn append<R: Runtime>(
     (key, epoch): (PartitionKey, LeaderEpoch),
     batch: &[u8],
     verification: Option<Verification>,
-) -> Result<(), NotAppended> {
+) -> Result<(), CoordinatorAppendFailure> {
     if batch.len() > crate::config::BATCH_BYTES_MAX as usize {
-        return Err(NotAppended::Refused(Unsaved::TooLarge));
+        return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
     }
     let attempt = || match verification {
-        None => core.shard.append_for(Purpose::Commit, core.now(), key, batch),
+        None => core.shard.append_for(AppendPurpose::Commit, core.now(), key, batch),
         Some(verification) => core.shard.append_offsets(core.now(), key, batch, verification),
     };
-    until_safe(core, (key, epoch), attempt).await
+    append_until_committed(core, (key, epoch), attempt).await
 }
 
 /// Appends a transaction marker to a coordinator's partition and waits until it is committed.
@@ -53,45 +53,48 @@ pub(crate) async fn end_transaction<R: Runtime>(
     core: &Core<R>,
     (key, epoch): (PartitionKey, LeaderEpoch),
     marker: Marker,
-) -> Result<(), NotAppended> {
-    until_safe(core, (key, epoch), || core.shard.end_transaction(core.now(), key, marker)).await
+) -> Result<(), CoordinatorAppendFailure> {
+    append_until_committed(core, (key, epoch), || core.shard.end_transaction(core.now(), key, marker)).await
 }
 
-async fn until_safe<R: Runtime>(
+async fn append_until_committed<R: Runtime>(
     core: &Core<R>,
     (key, epoch): (PartitionKey, LeaderEpoch),
     attempt: impl Fn() -> Result<Appended, AppendError>,
-) -> Result<(), NotAppended> {
+) -> Result<(), CoordinatorAppendFailure> {
     loop {
         // A newer coordinator may have loaded the log while this append waited for buffer space.
         if core.shard.leader_epoch(key) > Some(epoch) {
-            return Err(NotAppended::Refused(Unsaved::NotCoordinator));
+            return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
         }
         match attempt() {
             Ok(appended) => {
                 let ticket = appended.ticket;
-                core.shard.until_durable(ticket).await.map_err(|_| NotAppended::InDoubt(ticket))?;
+                core.shard
+                    .until_durable(ticket)
+                    .await
+                    .map_err(|_| CoordinatorAppendFailure::InDoubt(ticket))?;
                 // Wait for the ISR, so that the next coordinator has the records too.
                 let is_committed = planted(Bug::CommitAlone)
                     || core.shard.until_committed(key, appended.leader_epoch, appended.end).await;
                 return if is_committed {
                     Ok(())
                 } else {
-                    Err(NotAppended::Refused(Unsaved::NotCoordinator))
+                    Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator))
                 };
             }
-            Err(AppendError::NoRoom) => core.shard.room().await,
+            Err(AppendError::Backpressure) => core.shard.wait_for_capacity().await,
             Err(AppendError::Producer(
                 ProducerError::InvalidEpoch { .. } | ProducerError::CoordinatorFenced { .. },
-            )) => return Err(NotAppended::Refused(Unsaved::Fenced)),
+            )) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::Fenced)),
             Err(AppendError::Producer(ProducerError::Unverified { .. })) => {
-                return Err(NotAppended::Refused(Unsaved::Ended));
+                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TransactionEnded));
             }
             Err(AppendError::Producer(ProducerError::TooManyOpen { .. })) => {
-                return Err(NotAppended::Refused(Unsaved::Full));
+                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooManyTransactions));
             }
             Err(AppendError::LargerThanSegment { .. } | AppendError::Producer(_)) => {
-                return Err(NotAppended::Refused(Unsaved::TooLarge));
+                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
             }
             Err(
                 AppendError::Offline
@@ -99,8 +102,8 @@ async fn until_safe<R: Runtime>(
                 | AppendError::UnknownPartition
                 | AppendError::Moved
                 | AppendError::NotLeader
-                | AppendError::NotNext,
-            ) => return Err(NotAppended::Refused(Unsaved::NotCoordinator)),
+                | AppendError::NonContiguous,
+            ) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator)),
         }
     }
 }
@@ -109,13 +112,16 @@ async fn until_safe<R: Runtime>(
 ///
 /// # Errors
 /// A description of why the partition could not be loaded.
-pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionKey) -> Result<M, String> {
+pub(crate) async fn load<M: CoordinatorMachine, R: Runtime>(
+    core: &Core<R>,
+    key: PartitionKey,
+) -> Result<M, String> {
     // The previous coordinator may have acknowledged records that are still above the local high watermark.
     if !planted(Bug::LoadUnsettled) && !core.shard.until_log_committed(key).await {
         return Err("this broker lost the leadership before the log was committed".to_owned());
     }
     let mut coordinator = M::empty(&core.catalog());
-    let mut log = Load::new(key);
+    let mut log = LogLoader::new(key);
     while let Some(bytes) = next_batches(core, key, &mut log).await.map_err(|e| e.to_string())? {
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
@@ -126,7 +132,7 @@ pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionK
             replay(&mut coordinator, key, &rest[..total])?;
             rest = &rest[total..];
         }
-        core.fair(core.begin_work()).await;
+        core.end_work(core.begin_work()).await;
     }
     Ok(coordinator)
 }
@@ -135,7 +141,7 @@ pub(crate) async fn load<M: Machine, R: Runtime>(core: &Core<R>, key: PartitionK
 async fn next_batches<R: Runtime>(
     core: &Core<R>,
     key: PartitionKey,
-    log: &mut Load,
+    log: &mut LogLoader,
 ) -> Result<Option<Vec<u8>>, FetchError> {
     let epoch = core.shard.bounds(key)?.leader_epoch;
     loop {
@@ -154,9 +160,13 @@ async fn next_batches<R: Runtime>(
     }
 }
 
-fn replay<M: Machine>(coordinator: &mut M, partition: PartitionKey, batch: &[u8]) -> Result<(), String> {
+fn replay<M: CoordinatorMachine>(
+    coordinator: &mut M,
+    partition: PartitionKey,
+    batch: &[u8],
+) -> Result<(), String> {
     let header = BatchHeader::peek(batch).expect("the caller checked the header");
-    let payload = payload(batch, INFLATED_BYTES_MAX).map_err(|e| e.to_string())?;
+    let payload = payload(batch, DECOMPRESSED_BYTES_MAX).map_err(|e| e.to_string())?;
     let producer = ProducerId(header.producer_id());
     if header.attributes().is_control() {
         if let Some(end) = EndMarker::read(header, &payload) {

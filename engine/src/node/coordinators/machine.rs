@@ -10,33 +10,33 @@ use crate::node::catalog::Catalog;
 use crate::shard::Marker;
 
 /// A record's key and value. A value of `None` is a tombstone.
-pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
+pub(crate) type CoordinatorRecord = (Vec<u8>, Option<Vec<u8>>);
 
 /// Data that a coordinator appends to its partition.
-pub(crate) enum Write {
+pub(crate) enum CoordinatorWrite {
     /// Non-transactional records.
-    Records(Vec<Record>),
+    Records(Vec<CoordinatorRecord>),
     /// Records that take effect when this transaction commits.
-    InTransaction(InTransaction, Vec<Record>),
+    InTransaction(InTransaction, Vec<CoordinatorRecord>),
     /// A commit or abort marker.
-    End(Marker),
+    Marker(Marker),
 }
 
-impl Write {
+impl CoordinatorWrite {
     /// The size in bytes that counts against the limit of the write queue.
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Write::Records(records) | Write::InTransaction(_, records) => {
+            CoordinatorWrite::Records(records) | CoordinatorWrite::InTransaction(_, records) => {
                 records.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum()
             }
-            Write::End(_) => size_of::<Marker>(),
+            CoordinatorWrite::Marker(_) => size_of::<Marker>(),
         }
     }
 }
 
 /// Why a coordinator's write is not known to be committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unsaved {
+pub(crate) enum CoordinatorWriteError {
     /// Another broker or core leads the partition, or the partition does not accept writes now.
     NotCoordinator,
     /// The write exceeds the maximum batch size.
@@ -44,23 +44,23 @@ pub(crate) enum Unsaved {
     /// The partition has seen a newer producer epoch or transaction coordinator epoch.
     Fenced,
     /// The write's transaction has already ended.
-    Ended,
+    TransactionEnded,
     /// The write would open a transaction, but too many are already open.
-    Full,
+    TooManyTransactions,
 }
 
 /// An action that a coordinator requests from its host.
-pub(crate) enum Wish<M: Machine> {
+pub(crate) enum CoordinatorAction<M: CoordinatorMachine> {
     /// Responds to a request.
-    Answer(Token, M::Response),
+    Respond(Token, M::Response),
     /// Appends to the coordinator's partition and reports the outcome to [`CoordinatorMachine::appended`].
-    Append(AppendId, Write),
+    Append(AppendId, CoordinatorWrite),
     /// Starts background work that involves other partitions, such as writing transaction markers.
-    Errand(M::Task),
+    Spawn(M::Task),
 }
 
 /// The state machine of a group or transaction coordinator. It does no I/O and returns effects instead.
-pub(crate) trait Machine: Sized + 'static {
+pub(crate) trait CoordinatorMachine: Sized + 'static {
     /// The internal topic that stores the coordinator's state.
     const TOPIC: &'static str;
     /// The name of this kind of coordinator in log messages.
@@ -95,7 +95,13 @@ pub(crate) trait Machine: Sized + 'static {
     /// Whether a request may cause a write, and must therefore be rejected while writes cannot be committed.
     fn may_write(request: &Self::Request) -> bool;
     /// Reports the outcome of a write. Outcomes arrive in the order in which the writes were requested.
-    fn appended(&mut self, now: Now, id: AppendId, result: Result<(), Unsaved>, out: &mut Vec<Self::Effect>);
+    fn appended(
+        &mut self,
+        now: Now,
+        id: AppendId,
+        result: Result<(), CoordinatorWriteError>,
+        out: &mut Vec<Self::Effect>,
+    );
     /// The latest time at which `tick` must next be called.
     fn next_deadline(&self) -> Option<Instant>;
     /// Handles the timeouts that are due at `now`.
@@ -105,5 +111,5 @@ pub(crate) trait Machine: Sized + 'static {
     /// Removes state whose retention period has passed.
     fn expire(&mut self, now: Now, out: &mut Vec<Self::Effect>);
     /// Translates an effect into an action for the host.
-    fn into_action(effect: Self::Effect) -> Wish<Self>;
+    fn into_action(effect: Self::Effect) -> CoordinatorAction<Self>;
 }

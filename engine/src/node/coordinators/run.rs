@@ -8,9 +8,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::host::{Host, Hosts, Unready};
-use super::log::NotAppended;
-use super::machine::{Machine, Write};
+use super::host::{CoordinatorHost, CoordinatorHosts, CoordinatorNotReady};
+use super::log::CoordinatorAppendFailure;
+use super::machine::{CoordinatorMachine, CoordinatorWrite};
 use super::{log as coordinator_log, machine};
 use crate::base::{AppendId, Now, Verification};
 use crate::group::InTransaction;
@@ -23,7 +23,7 @@ use crate::shard::Marker;
 use crate::{group, txn};
 
 /// How long a coordinator whose partition cannot be read waits before it tries again.
-const LOAD_AGAIN: Duration = Duration::from_secs(5);
+const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum interval between coordinator ticks, even if no deadline is due.
 const TICK: Duration = Duration::from_millis(100);
@@ -32,24 +32,24 @@ const TICK: Duration = Duration::from_millis(100);
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Connects a kind of coordinator to the core that hosts it.
-pub(crate) trait Hosted: Machine {
+pub(crate) trait HostedCoordinator: CoordinatorMachine {
     /// The core's coordinators of this kind.
-    fn hosts<R: Runtime>(core: &Core<R>) -> &Hosts<Self>;
+    fn hosts<R: Runtime>(core: &Core<R>) -> &CoordinatorHosts<Self>;
 
     /// Starts a coordinator's background task without waiting for it.
-    fn spawn_task<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<Host<Self>>, task: Self::Task);
+    fn spawn_task<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<CoordinatorHost<Self>>, task: Self::Task);
 }
 
 impl<R: Runtime> Core<R> {
     /// Reconciles the group and transaction coordinators with the metadata; see [`Core::reconcile_coordinators_of`].
-    pub(crate) fn host_coordinators(self: &Rc<Self>) {
-        self.coordinate::<group::Coordinator>();
-        self.coordinate::<txn::Coordinator>();
+    pub(crate) fn reconcile_coordinators(self: &Rc<Self>) {
+        self.reconcile_coordinators_of::<group::Coordinator>();
+        self.reconcile_coordinators_of::<txn::TxnCoordinator>();
     }
 
     /// Starts a coordinator for each partition of `M::TOPIC` that this core leads, and stops those whose partition was
     /// deleted, moved or has a new leader epoch. Passes the current metadata to the others.
-    pub(crate) fn coordinate<M: Hosted>(self: &Rc<Self>) {
+    pub(crate) fn reconcile_coordinators_of<M: HostedCoordinator>(self: &Rc<Self>) {
         let catalog = self.catalog();
         let entry = catalog.topic(M::TOPIC);
         let coordinators = M::hosts(self);
@@ -66,9 +66,9 @@ impl<R: Runtime> Core<R> {
                 e.topic.id == host.key.topic && state.is_some_and(is_here)
             });
             if !stays {
-                host.end();
-            } else if !self.is_safe::<M>(host.key.index) {
-                host.send_away(Unready::Unsafe);
+                host.stop();
+            } else if !self.coordinator_has_min_isr::<M>(host.key.index) {
+                host.fail_pending(CoordinatorNotReady::NotWritable);
             }
             stays
         });
@@ -82,15 +82,15 @@ impl<R: Runtime> Core<R> {
             if !is_led(key, state) || hosts.contains_key(&key.index) {
                 continue;
             }
-            let host = Rc::new(Host::<M>::new(key, state.leader_epoch, self.monotonic()));
+            let host = Rc::new(CoordinatorHost::<M>::new(key, state.leader_epoch, self.monotonic()));
             hosts.insert(key.index, host.clone());
             self.runtime.spawn(run(self.clone(), host));
         }
-        coordinators.filled.notify();
+        coordinators.hosts_changed.notify();
     }
 
     /// Whether a coordinator's partition has enough in-sync replicas to commit writes.
-    fn is_safe<M: Hosted>(&self, partition: i32) -> bool {
+    fn coordinator_has_min_isr<M: HostedCoordinator>(&self, partition: i32) -> bool {
         let catalog = self.catalog();
         let entry = catalog.topic(M::TOPIC);
         let state = entry.and_then(|entry| Some((entry, entry.topic.partitions.get(partition as usize)?)));
@@ -98,11 +98,11 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Replaces a coordinator whose state may differ from its log with a new one that replays the log.
-    fn host_anew<M: Hosted>(self: &Rc<Self>, host: &Rc<Host<M>>) {
+    fn reload_coordinator<M: HostedCoordinator>(self: &Rc<Self>, host: &Rc<CoordinatorHost<M>>) {
         let (hosts, index) = (&M::hosts(self).hosts, host.key.index);
         if hosts.borrow().get(&index).is_some_and(|now| Rc::ptr_eq(now, host)) {
             hosts.borrow_mut().remove(&index);
-            self.coordinate::<M>();
+            self.reconcile_coordinators_of::<M>();
         }
     }
 
@@ -110,40 +110,40 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`].
-    pub(crate) async fn ask_coordinator<M: Hosted>(
+    pub(crate) async fn call_coordinator<M: HostedCoordinator>(
         &self,
         partition: i32,
         request: M::Request,
-    ) -> Result<M::Response, Unready> {
+    ) -> Result<M::Response, CoordinatorNotReady> {
         let host = M::hosts(self).host(partition)?;
         if self.shard.follows(host.key, host.epoch) {
-            return Err(Unready::Unavailable);
+            return Err(CoordinatorNotReady::Unavailable);
         }
         let is_full = host.append_bytes.get() >= COORDINATOR_APPENDS_BYTES_MAX;
-        if M::may_write(&request) && (is_full || !self.is_safe::<M>(partition)) {
-            return Err(Unready::Unsafe);
+        if M::may_write(&request) && (is_full || !self.coordinator_has_min_isr::<M>(partition)) {
+            return Err(CoordinatorNotReady::NotWritable);
         }
         let submit = |coordinator: &mut M, token, out: &mut Vec<_>| {
             coordinator.handle_request(self.now(), token, request, out)
         };
-        host.answered(submit, || self.heed_deadline(&host)).await
+        host.request(submit, || self.reschedule_coordinator_timer(&host)).await
     }
 
     /// Wakes the timer task if this coordinator's next deadline is earlier than the task's next wakeup.
-    fn heed_deadline<M: Hosted>(&self, host: &Host<M>) {
+    fn reschedule_coordinator_timer<M: HostedCoordinator>(&self, host: &CoordinatorHost<M>) {
         let coordinators = M::hosts(self);
         let next = host.coordinator.borrow().as_ref().and_then(M::next_deadline);
-        if next.is_some_and(|next| next < coordinators.woken_at.get()) {
-            coordinators.sooner.notify();
+        if next.is_some_and(|next| next < coordinators.next_wakeup.get()) {
+            coordinators.earlier_deadline.notify();
         }
     }
 
     /// Drives the timeouts and state expiration of one kind of coordinator. Runs until its task is cancelled.
-    pub(crate) async fn run_coordinator_clock<M: Hosted>(self: Rc<Self>) {
+    pub(crate) async fn run_coordinator_timer<M: HostedCoordinator>(self: Rc<Self>) {
         let coordinators = M::hosts(&self);
         loop {
-            let wait = coordinators.filled.wait();
-            let hosts: Vec<Rc<Host<M>>> = coordinators.hosts.borrow().values().cloned().collect();
+            let wait = coordinators.hosts_changed.wait();
+            let hosts: Vec<Rc<CoordinatorHost<M>>> = coordinators.hosts.borrow().values().cloned().collect();
             if hosts.is_empty() {
                 wait.await;
                 continue;
@@ -153,41 +153,41 @@ impl<R: Runtime> Core<R> {
                 let work = self.begin_work();
                 let now = self.now();
                 host.step(|coordinator, out| coordinator.tick(now, out));
-                if now.mono.since(host.expired_at.get()) >= interval {
-                    host.expired_at.set(now.mono);
-                    let trusted_now = Now { wall: self.shard.believed_time(now), ..now };
+                if now.mono.since(host.last_expiration.get()) >= interval {
+                    host.last_expiration.set(now.mono);
+                    let trusted_now = Now { wall: self.shard.trusted_time(now), ..now };
                     host.step(|coordinator, out| coordinator.expire(trusted_now, out));
                 }
-                self.fair(work).await;
+                self.end_work(work).await;
             }
             let now = self.monotonic();
             let mut next = None;
             coordinators
-                .look_at_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
+                .inspect_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
             let until = next.map_or(now.after(TICK), |next| next.min(now.after(TICK)));
-            coordinators.woken_at.set(until);
-            self.within(until.since(now), coordinators.sooner.wait()).await;
+            coordinators.next_wakeup.set(until);
+            self.wait_at_most(until.since(now), coordinators.earlier_deadline.wait()).await;
         }
     }
 }
 
 /// Loads a coordinator, then appends its writes and starts its background tasks until it is stopped.
-async fn run<M: Hosted, R: Runtime>(core: Rc<Core<R>>, host: Rc<Host<M>>) {
+async fn run<M: HostedCoordinator, R: Runtime>(core: Rc<Core<R>>, host: Rc<CoordinatorHost<M>>) {
     let coordinator: M = loop {
         match coordinator_log::load(&core, host.key).await {
             Ok(coordinator) => break coordinator,
             // The coordinator was stopped while it was loading.
-            Err(_) if host.ended.get() => return,
+            Err(_) if host.stopped.get() => return,
             Err(error) => {
                 tracing::error!(partition = %host.key, %error, "failed to load the {} coordinator from its partition; retrying", M::KIND);
             }
         }
-        core.runtime.sleep(LOAD_AGAIN).await;
-        if host.ended.get() {
+        core.runtime.sleep(LOAD_RETRY_INTERVAL).await;
+        if host.stopped.get() {
             return;
         }
     };
-    if host.ended.get() {
+    if host.stopped.get() {
         return;
     }
     host.coordinator.replace(Some(coordinator));
@@ -198,34 +198,34 @@ async fn run<M: Hosted, R: Runtime>(core: Rc<Core<R>>, host: Rc<Host<M>>) {
     let mut builder = BatchBuilder::new(Codec::None);
     loop {
         let wait = host.work.wait();
-        if host.ended.get() {
+        if host.stopped.get() {
             return;
         }
         while let Some(task) = {
-            let mut tasks = host.errands.borrow_mut();
+            let mut tasks = host.tasks.borrow_mut();
             tasks.pop_front()
         } {
             M::spawn_task(&core, &host, task);
         }
-        let Some(Gathered { ids, what: payload }) = gather(&host, &mut builder, core.now()) else {
+        let Some(CombinedWrite { ids, payload }) = combine_writes(&host, &mut builder, core.now()) else {
             wait.await;
             continue;
         };
         let target = (host.key, host.epoch);
         let written = match payload {
-            What::Batch(batch, verification) => {
+            WritePayload::Batch(batch, verification) => {
                 coordinator_log::append(&core, target, &batch, verification).await
             }
-            What::End(marker) => coordinator_log::end_transaction(&core, target, marker).await,
+            WritePayload::Marker(marker) => coordinator_log::end_transaction(&core, target, marker).await,
         };
         let result = match written {
             Ok(()) => Ok(()),
-            Err(NotAppended::Refused(error)) => Err(error),
-            Err(NotAppended::InDoubt(ticket)) => {
-                host.end();
-                core.shard.until_certain(ticket).await;
+            Err(CoordinatorAppendFailure::Refused(error)) => Err(error),
+            Err(CoordinatorAppendFailure::InDoubt(ticket)) => {
+                host.stop();
+                core.shard.until_eventually_durable(ticket).await;
                 if !core.is_stopping() {
-                    core.host_anew(&host);
+                    core.reload_coordinator(&host);
                 }
                 return;
             }
@@ -235,28 +235,32 @@ async fn run<M: Hosted, R: Runtime>(core: Rc<Core<R>>, host: Rc<Host<M>>) {
                 coordinator.appended(core.now(), id, result, out);
             }
         });
-        core.heed_deadline(&host);
+        core.reschedule_coordinator_timer(&host);
     }
 }
 
-struct Gathered {
+struct CombinedWrite {
     ids: Vec<AppendId>,
-    what: What,
+    payload: WritePayload,
 }
 
-enum What {
+enum WritePayload {
     /// A record batch. A transactional batch carries the verification that its transaction is open.
     Batch(Vec<u8>, Option<Verification>),
-    End(Marker),
+    Marker(Marker),
 }
 
 /// Combines queued writes into one batch. A transactional write or a marker is always appended alone.
-fn gather<M: Machine>(host: &Host<M>, builder: &mut BatchBuilder, now: Now) -> Option<Gathered> {
+fn combine_writes<M: CoordinatorMachine>(
+    host: &CoordinatorHost<M>,
+    builder: &mut BatchBuilder,
+    now: Now,
+) -> Option<CombinedWrite> {
     let mut appends = host.appends.borrow_mut();
     let (mut ids, mut bytes) = (Vec::new(), 0);
     while let Some((_, write)) = appends.front() {
         let size = write.bytes();
-        let is_alone = !matches!(write, Write::Records(_));
+        let is_alone = !matches!(write, CoordinatorWrite::Records(_));
         if !ids.is_empty() && (is_alone || bytes + size > BATCH_BYTES) {
             break;
         }
@@ -265,23 +269,29 @@ fn gather<M: Machine>(host: &Host<M>, builder: &mut BatchBuilder, now: Now) -> O
         host.append_bytes.set(host.append_bytes.get() - size);
         ids.push(id);
         match write {
-            Write::Records(records) => push(builder, &records, now),
-            Write::InTransaction(InTransaction { producer, epoch, verification }, records) => {
+            CoordinatorWrite::Records(records) => push(builder, &records, now),
+            CoordinatorWrite::InTransaction(InTransaction { producer, epoch, verification }, records) => {
                 push(builder, &records, now);
                 // The batch is never retried, so it needs no sequence number.
                 builder.set_producer(producer, epoch, -1);
                 builder.set_transactional(true);
                 let batch = builder.finish();
                 *builder = BatchBuilder::new(Codec::None);
-                return Some(Gathered { ids, what: What::Batch(batch, Some(verification)) });
+                return Some(CombinedWrite { ids, payload: WritePayload::Batch(batch, Some(verification)) });
             }
-            Write::End(marker) => return Some(Gathered { ids, what: What::End(marker) }),
+            CoordinatorWrite::Marker(marker) => {
+                return Some(CombinedWrite { ids, payload: WritePayload::Marker(marker) });
+            }
         }
     }
-    if ids.is_empty() { None } else { Some(Gathered { ids, what: What::Batch(builder.finish(), None) }) }
+    if ids.is_empty() {
+        None
+    } else {
+        Some(CombinedWrite { ids, payload: WritePayload::Batch(builder.finish(), None) })
+    }
 }
 
-fn push(builder: &mut BatchBuilder, records: &[machine::Record], now: Now) {
+fn push(builder: &mut BatchBuilder, records: &[machine::CoordinatorRecord], now: Now) {
     for (key, value) in records {
         builder.push(now.wall.0, Some(key), value.as_deref(), &[]);
     }

@@ -12,7 +12,9 @@ use std::rc::Rc;
 use crate::base::{CoreId, Offset, PartitionKey};
 use crate::io::Runtime;
 use crate::node::core::Core;
-use crate::node::limits::{GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX, LAG_ASKED_MAX, LAG_COLD_READS_MAX};
+use crate::node::limits::{
+    GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX, LAG_COLD_READS_MAX, LAG_QUERY_PARTITIONS_MAX,
+};
 
 /// A group's committed offset and lag in one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +30,7 @@ pub struct CommitLag {
     /// The number of unread offsets, or `None` if the partition was deleted or is not led by this broker.
     pub lag: Option<i64>,
     /// The timestamp of the first unread record in Unix milliseconds, or `None` if there is none or it is unknown.
-    pub since: Option<i64>,
+    pub first_unread_ms: Option<i64>,
 }
 
 /// The lag of the groups that one core coordinates.
@@ -37,45 +39,45 @@ pub struct GroupLag {
     /// The committed offsets, limited by [`GROUP_SERIES_MAX`] and [`GROUP_SERIES_BYTES_MAX`].
     pub commits: Vec<CommitLag>,
     /// The number of committed offsets omitted because of those limits.
-    pub left_out: u64,
+    pub omitted: u64,
 }
 
 /// Caches the first unread record's timestamp between scrapes, by partition and committed offset.
 #[derive(Default, Debug)]
-pub struct LagTimes(HashMap<(PartitionKey, i64), Unread>);
+pub struct LagTimestampCache(HashMap<(PartitionKey, i64), FirstUnread>);
 
 /// The first record that a group has not read.
 #[derive(Clone, Copy, Debug)]
-struct Unread {
+struct FirstUnread {
     offset: Offset,
     /// The record's timestamp in Unix milliseconds.
-    since: i64,
+    timestamp_ms: i64,
 }
 
 /// A lag query for the core that hosts a partition.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct LagQuery {
     row: usize,
     key: PartitionKey,
     committed: i64,
-    known: Option<Unread>,
+    cached: Option<FirstUnread>,
 }
 
 /// The result of a [`LagQuery`].
-struct Found {
+struct LagResult {
     lag: Option<i64>,
-    unread: Option<Unread>,
+    unread: Option<FirstUnread>,
 }
 
 impl<R: Runtime> Core<R> {
     /// Computes the lag of the groups that this core coordinates.
-    pub async fn group_lag(self: &Rc<Self>, cache: &mut LagTimes) -> GroupLag {
-        let mut report = self.commits().await;
-        let mut by_core: BTreeMap<u16, Vec<Wanted>> = BTreeMap::new();
-        for (nth, commits) in report.commits.chunks(LAG_ASKED_MAX).enumerate() {
+    pub async fn group_lag(self: &Rc<Self>, cache: &mut LagTimestampCache) -> GroupLag {
+        let mut report = self.list_committed_offsets().await;
+        let mut by_core: BTreeMap<u16, Vec<LagQuery>> = BTreeMap::new();
+        for (nth, commits) in report.commits.chunks(LAG_QUERY_PARTITIONS_MAX).enumerate() {
             let work = self.begin_work();
             let catalog = self.catalog();
-            for (row, commit) in (nth * LAG_ASKED_MAX..).zip(commits) {
+            for (row, commit) in (nth * LAG_QUERY_PARTITIONS_MAX..).zip(commits) {
                 let Some(entry) = catalog.topic(&commit.topic) else { continue };
                 let partition = usize::try_from(commit.partition).ok();
                 let Some(state) = partition.and_then(|p| entry.topic.partitions.get(p)) else { continue };
@@ -83,23 +85,24 @@ impl<R: Runtime> Core<R> {
                 let committed = commit.committed;
                 let cached = cache.0.get(&(key, committed)).copied();
                 let owner = self.node.core_of(state).0;
-                by_core.entry(owner).or_default().push(Wanted { row, key, committed, known: cached });
+                by_core.entry(owner).or_default().push(LagQuery { row, key, committed, cached });
             }
             drop(catalog);
-            self.fair(work).await;
+            self.end_work(work).await;
         }
         cache.0.clear();
         let mut cold_left = LAG_COLD_READS_MAX;
         for (core, queries) in by_core {
-            for chunk in queries.chunks(LAG_ASKED_MAX) {
-                let chunk: Vec<Wanted> = chunk.to_vec();
-                let rows: Vec<Wanted> = chunk.clone();
+            for chunk in queries.chunks(LAG_QUERY_PARTITIONS_MAX) {
+                let chunk: Vec<LagQuery> = chunk.to_vec();
+                let rows: Vec<LagQuery> = chunk.clone();
                 let work = move |core: Rc<Core<R>>| async move { query_lag(&core, chunk, cold_left).await };
                 let (results, left) = self.call(CoreId(core), work).await;
                 cold_left = left;
                 for (query, result) in rows.into_iter().zip(results) {
                     let commit = &mut report.commits[query.row];
-                    (commit.lag, commit.since) = (result.lag, result.unread.map(|unread| unread.since));
+                    (commit.lag, commit.first_unread_ms) =
+                        (result.lag, result.unread.map(|unread| unread.timestamp_ms));
                     if let Some(unread) = result.unread {
                         cache.0.insert((query.key, query.committed), unread);
                     }
@@ -110,13 +113,13 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Lists the committed offsets, up to the limits of one scrape, without their lag.
-    async fn commits(&self) -> GroupLag {
+    async fn list_committed_offsets(&self) -> GroupLag {
         let mut report = GroupLag::default();
         let mut bytes = 0;
         for host in self.groups.partitions() {
             let work = self.begin_work();
             // A coordinator that is still loading is reported in a later scrape.
-            let _ = self.groups.look(host, |coordinator| {
+            let _ = self.groups.inspect(host, |coordinator| {
                 let before = report.commits.len();
                 for (group, topic, partition, committed) in coordinator.committed() {
                     bytes += group.len() + topic.len();
@@ -130,13 +133,13 @@ impl<R: Runtime> Core<R> {
                         partition,
                         committed,
                         lag: None,
-                        since: None,
+                        first_unread_ms: None,
                     });
                 }
                 let listed = report.commits.len() - before;
-                report.left_out += (coordinator.committed_count() - listed) as u64;
+                report.omitted += (coordinator.committed_count() - listed) as u64;
             });
-            self.fair(work).await;
+            self.end_work(work).await;
         }
         report
     }
@@ -145,29 +148,29 @@ impl<R: Runtime> Core<R> {
 /// Runs lag queries on the core that hosts their partitions. Also returns the remaining budget of disk reads.
 async fn query_lag<R: Runtime>(
     core: &Rc<Core<R>>,
-    queries: Vec<Wanted>,
+    queries: Vec<LagQuery>,
     mut cold_left: usize,
-) -> (Vec<Found>, usize) {
+) -> (Vec<LagResult>, usize) {
     let mut results = Vec::with_capacity(queries.len());
     for query in queries {
         let work = core.begin_work();
         let Ok(bounds) = core.shard.bounds(query.key) else {
-            results.push(Found { lag: None, unread: None });
+            results.push(LagResult { lag: None, unread: None });
             continue;
         };
         let from = Offset(query.committed).max(bounds.log_start);
         let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
-        let mut unread = query.known.filter(|cached| lag > 0 && cached.offset == from);
+        let mut unread = query.cached.filter(|cached| lag > 0 && cached.offset == from);
         if lag > 0 && unread.is_none() {
-            let is_hot = core.shard.is_hot(query.key, from);
+            let is_hot = core.shard.is_in_memory(query.key, from);
             if is_hot || cold_left > 0 {
                 cold_left -= usize::from(!is_hot);
                 let timestamp_ms = core.shard.time_at(query.key, from).await.ok().flatten();
-                unread = timestamp_ms.map(|timestamp_ms| Unread { offset: from, since: timestamp_ms });
+                unread = timestamp_ms.map(|timestamp_ms| FirstUnread { offset: from, timestamp_ms });
             }
         }
-        results.push(Found { lag: Some(lag), unread });
-        core.fair(work).await;
+        results.push(LagResult { lag: Some(lag), unread });
+        core.end_work(work).await;
     }
     (results, cold_left)
 }

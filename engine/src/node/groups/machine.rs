@@ -9,16 +9,18 @@ use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
 use crate::group::{Answer, Ask, Coordinator, Effect, GroupError, Replayed};
 use crate::io::Runtime;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
-use crate::node::coordinators::host::{Host, Hosts};
-use crate::node::coordinators::machine::{Machine, Unsaved, Wish, Write};
-use crate::node::coordinators::run::Hosted;
+use crate::node::coordinators::host::{CoordinatorHost, CoordinatorHosts};
+use crate::node::coordinators::machine::{
+    CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
+};
+use crate::node::coordinators::run::HostedCoordinator;
 use crate::node::core::Core;
 use crate::shard::Marker;
 
 /// The maximum number of inconsistent groups named in one log message.
-const DAMAGED_NAMED_MAX: usize = 8;
+const LOGGED_GROUPS_MAX: usize = 8;
 
-impl Machine for Coordinator {
+impl CoordinatorMachine for Coordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const KIND: &'static str = "group";
     type Request = Ask;
@@ -54,7 +56,7 @@ impl Machine for Coordinator {
         let inconsistent = Coordinator::loaded(self, now);
         if !inconsistent.is_empty() {
             let (count, first) =
-                (inconsistent.len(), &inconsistent[..inconsistent.len().min(DAMAGED_NAMED_MAX)]);
+                (inconsistent.len(), &inconsistent[..inconsistent.len().min(LOGGED_GROUPS_MAX)]);
             tracing::error!(%partition, count, ?first, "loaded consumer groups with inconsistent records; \
                 their members must rejoin");
         }
@@ -74,13 +76,19 @@ impl Machine for Coordinator {
         !matches!(request, Ask::Heartbeat(_) | Ask::ConsumerHeartbeat(_))
     }
 
-    fn appended(&mut self, now: Now, id: AppendId, result: Result<(), Unsaved>, out: &mut Vec<Effect>) {
+    fn appended(
+        &mut self,
+        now: Now,
+        id: AppendId,
+        result: Result<(), CoordinatorWriteError>,
+        out: &mut Vec<Effect>,
+    ) {
         let result = result.map_err(|error| match error {
-            Unsaved::NotCoordinator => GroupError::NotCoordinator,
-            Unsaved::TooLarge => GroupError::UnknownServerError,
-            Unsaved::Fenced => GroupError::InvalidProducerEpoch,
-            Unsaved::Ended => GroupError::InvalidTxnState,
-            Unsaved::Full => GroupError::CoordinatorNotAvailable,
+            CoordinatorWriteError::NotCoordinator => GroupError::NotCoordinator,
+            CoordinatorWriteError::TooLarge => GroupError::UnknownServerError,
+            CoordinatorWriteError::Fenced => GroupError::InvalidProducerEpoch,
+            CoordinatorWriteError::TransactionEnded => GroupError::InvalidTxnState,
+            CoordinatorWriteError::TooManyTransactions => GroupError::CoordinatorNotAvailable,
         });
         Coordinator::appended(self, now, id, result, out);
     }
@@ -101,12 +109,12 @@ impl Machine for Coordinator {
         Coordinator::expire(self, now, out);
     }
 
-    fn into_action(effect: Effect) -> Wish<Coordinator> {
+    fn into_action(effect: Effect) -> CoordinatorAction<Coordinator> {
         match effect {
-            Effect::Answer(token, response) => Wish::Answer(token, response),
-            Effect::Append(id, records) => Wish::Append(id, Write::Records(records)),
+            Effect::Answer(token, response) => CoordinatorAction::Respond(token, response),
+            Effect::Append(id, records) => CoordinatorAction::Append(id, CoordinatorWrite::Records(records)),
             Effect::AppendInTransaction(id, transaction, records) => {
-                Wish::Append(id, Write::InTransaction(transaction, records))
+                CoordinatorAction::Append(id, CoordinatorWrite::InTransaction(transaction, records))
             }
             Effect::AppendEnd(id, end) => {
                 let marker = Marker {
@@ -116,18 +124,18 @@ impl Machine for Coordinator {
                     committed: end.committed,
                     transaction_version: end.version,
                 };
-                Wish::Append(id, Write::End(marker))
+                CoordinatorAction::Append(id, CoordinatorWrite::Marker(marker))
             }
         }
     }
 }
 
-impl Hosted for Coordinator {
-    fn hosts<R: Runtime>(core: &Core<R>) -> &Hosts<Coordinator> {
+impl HostedCoordinator for Coordinator {
+    fn hosts<R: Runtime>(core: &Core<R>) -> &CoordinatorHosts<Coordinator> {
         &core.groups
     }
 
-    fn spawn_task<R: Runtime>(_: &Rc<Core<R>>, _: &Rc<Host<Coordinator>>, task: Self::Task) {
+    fn spawn_task<R: Runtime>(_: &Rc<Core<R>>, _: &Rc<CoordinatorHost<Coordinator>>, task: Self::Task) {
         match task {}
     }
 }

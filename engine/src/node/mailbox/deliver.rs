@@ -6,11 +6,11 @@
 use std::future::Future;
 use std::rc::Rc;
 
-use super::mail::{Append, Call, Errand, Mail};
+use super::message::{CoreMessage, CoreTask, CrossCoreAppend, PendingCall};
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::node::core::Core;
-use crate::node::purgatory::produce::{Acks, Lacks, Taken, Then};
+use crate::node::purgatory::produce::{AckErrors, Acks, ProduceAppends, ProduceCompletion};
 use crate::shard::AppendError;
 
 impl<R: Runtime> Core<R> {
@@ -24,17 +24,17 @@ impl<R: Runtime> Core<R> {
         if to == self.id {
             return work(self.clone()).await;
         }
-        let call = Rc::new(Call::default());
+        let call = Rc::new(PendingCall::default());
         let id = self.mailbox.calls.borrow_mut().insert(call.clone());
         let from = self.id;
-        let task: Errand<Core<R>> = Box::new(move |core: &Rc<Core<R>>| {
+        let task: CoreTask<Core<R>> = Box::new(move |core: &Rc<Core<R>>| {
             let core = core.clone();
             core.runtime.clone().spawn(async move {
                 let value = work(core.clone()).await;
-                core.mailbox.send(from, Mail::Return(id, Box::new(value)));
+                core.mailbox.send(from, CoreMessage::Return(id, Box::new(value)));
             });
         });
-        self.mailbox.send(to, Mail::Run(task));
+        self.mailbox.send(to, CoreMessage::Run(task));
         loop {
             let wait = call.returned.wait();
             if let Some(value) = call.value.borrow_mut().take() {
@@ -45,28 +45,34 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    fn append_mail(&self, from: CoreId, append: &Append) -> Result<(), AppendError> {
+    fn append_from_core(&self, from: CoreId, append: &CrossCoreAppend) -> Result<(), AppendError> {
         let now = self.now();
         match self.append_produced(now, append.key, &append.batch, append.verification) {
             Ok(appended) => {
                 let mut bytes = append.batch.len();
                 // Followers may be down for hours. Release the sender's budget now, so that writes to other partitions
                 // of this core do not wait for them.
-                if append.acks != Acks::Leader && self.replicas.leads() {
-                    self.mailbox.send(from, Mail::Taken(std::mem::take(&mut bytes)));
+                if append.acks != Acks::Leader && self.replicas.has_followers() {
+                    self.mailbox.send(from, CoreMessage::Credit(std::mem::take(&mut bytes)));
                 }
-                let then = Then::Mail { to: from, op: append.op, part: append.part, bytes, appended };
-                let mut taken = Taken::new(append.acks);
+                let then = ProduceCompletion::CrossCore {
+                    to: from,
+                    op: append.op,
+                    part: append.part,
+                    bytes,
+                    appended,
+                };
+                let mut taken = ProduceAppends::new(append.acks);
                 // The sending core tracks the position of the result in its response.
                 taken.add(append.key, &appended, 0);
                 self.acknowledge(&taken, now.mono, then);
                 Ok(())
             }
-            Err(AppendError::NoRoom) => Err(AppendError::NoRoom),
+            Err(AppendError::Backpressure) => Err(AppendError::Backpressure),
             Err(error) => {
                 let bytes = append.batch.len();
-                let (op, part, result, lacks) = (append.op, append.part, Err(error), Lacks::new());
-                let message = Mail::Appended { op, part, bytes, result, lacks };
+                let (op, part, result, lacks) = (append.op, append.part, Err(error), AckErrors::new());
+                let message = CoreMessage::Appended { op, part, bytes, result, lacks };
                 self.mailbox.send(from, message);
                 Ok(())
             }
@@ -74,50 +80,50 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Handles messages from another core in the order in which they were sent.
-    pub async fn deliver(self: &Rc<Self>, from: CoreId, messages: Vec<Mail<Core<R>>>) {
+    pub async fn deliver(self: &Rc<Self>, from: CoreId, messages: Vec<CoreMessage<Core<R>>>) {
         let peer = &self.mailbox.peers[usize::from(from.0)];
         for message in messages {
             let work = self.begin_work();
             match message {
-                Mail::Append(append) => {
+                CoreMessage::Append(append) => {
                     // To preserve order, queue this append if an earlier one from the same core is blocked.
-                    let is_blocked = !peer.waiting.borrow().is_empty();
-                    if is_blocked || self.append_mail(from, &append).is_err() {
-                        peer.waiting.borrow_mut().push_back(append);
-                        peer.waits.notify();
+                    let is_blocked = !peer.blocked_appends.borrow().is_empty();
+                    if is_blocked || self.append_from_core(from, &append).is_err() {
+                        peer.blocked_appends.borrow_mut().push_back(append);
+                        peer.append_blocked.notify();
                     }
                 }
-                Mail::Taken(bytes) => self.mailbox.answered(from, bytes),
-                Mail::Appended { op, part, bytes, result, lacks } => {
-                    self.mailbox.answered(from, bytes);
+                CoreMessage::Credit(bytes) => self.mailbox.credit(from, bytes),
+                CoreMessage::Appended { op, part, bytes, result, lacks } => {
+                    self.mailbox.credit(from, bytes);
                     self.mailbox.appended(op, part, result, &lacks);
                 }
-                Mail::Release(loan) => self.loans.release(loan),
-                Mail::Run(task) => task(self),
-                Mail::Return(id, value) => {
+                CoreMessage::Release(loan) => self.loans.release(loan),
+                CoreMessage::Run(task) => task(self),
+                CoreMessage::Return(id, value) => {
                     let call = self.mailbox.calls.borrow().get(id).cloned().expect("the call is pending");
                     call.value.replace(Some(value));
                     call.returned.notify();
                 }
             }
-            self.fair(work).await;
+            self.end_work(work).await;
         }
     }
 
     /// Retries, in order, the appends from another core that were blocked because the journal was full.
-    pub async fn append_waiting(self: Rc<Self>, from: CoreId) {
+    pub async fn retry_blocked_appends(self: Rc<Self>, from: CoreId) {
         let peer = &self.mailbox.peers[usize::from(from.0)];
         loop {
-            let wait = peer.waits.wait();
-            let Some(append) = peer.waiting.borrow_mut().pop_front() else {
+            let wait = peer.append_blocked.wait();
+            let Some(append) = peer.blocked_appends.borrow_mut().pop_front() else {
                 wait.await;
                 continue;
             };
             // A blocked append returns to the front of the queue, so that no later append overtakes it.
-            if self.append_mail(from, &append).is_err() {
-                peer.waiting.borrow_mut().push_front(append);
+            if self.append_from_core(from, &append).is_err() {
+                peer.blocked_appends.borrow_mut().push_front(append);
                 self.counters.produce_waits.add(1);
-                self.shard.room().await;
+                self.shard.wait_for_capacity().await;
             }
         }
     }

@@ -6,4 +6,4 @@
 //! | `deliver` | handling of incoming messages; calls to another core |
 
 pub(crate) mod deliver;
-pub(crate) mod mail;
+pub(crate) mod message;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 /// The reason that a client connection closed. Each reason has a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reason {
+pub enum CloseReason {
     /// The client closed the connection.
     Client,
     /// The socket failed.
@@ -32,12 +32,12 @@ pub enum Reason {
     Stopping,
 }
 
-impl Reason {
+impl CloseReason {
     /// The number of variants.
     pub const COUNT: usize = 12;
 
     /// Names for metrics, in the order of the variants.
-    pub const NAMES: [&'static str; Reason::COUNT] = [
+    pub const NAMES: [&'static str; CloseReason::COUNT] = [
         "client",
         "socket",
         "idle",
@@ -76,8 +76,8 @@ macro_rules! counters {
         #[derive(Default, Debug)]
         pub struct Counters {
             $(#[doc = $doc] pub $name: Counter,)*
-            /// Connections closed, by [`Reason`].
-            pub closed: [Counter; Reason::COUNT],
+            /// Connections closed, by [`CloseReason`].
+            pub closed: [Counter; CloseReason::COUNT],
         }
 
         impl Counters {

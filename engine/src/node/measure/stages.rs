@@ -83,7 +83,7 @@ impl Stage {
 
 /// The timestamps needed to record a request's last stage and total latency once its response is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Timed {
+pub struct ResponseTiming {
     /// The last stage, measured from `since`.
     pub last: Stage,
     /// The stage that records the total latency, measured from `arrived`.
@@ -143,31 +143,31 @@ pub struct StageClocks {
 
 impl StageClocks {
     /// Records the duration of a stage, or zero if `to` is before `from`.
-    pub fn took(&self, stage: Stage, from: Instant, to: Instant) {
-        self.took_each(stage, to.since(from), 1);
+    pub fn record(&self, stage: Stage, from: Instant, to: Instant) {
+        self.record_many(stage, to.since(from), 1);
     }
 
     /// Records the same stage duration for `count` requests.
-    pub fn took_each(&self, stage: Stage, time: Duration, count: u64) {
+    pub fn record_many(&self, stage: Stage, time: Duration, count: u64) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(NANOS_MAX).min(NANOS_MAX);
         let histogram = &mut self.histograms.borrow_mut().stages[stage as usize];
         histogram.record_n(nanos, count).expect("within the bounds");
     }
 
     /// Records the last stage and total latency of a response that has been written to the socket.
-    pub fn sent(&self, timed: &Timed, now: Instant) {
-        self.took(timed.last, timed.since, now);
-        self.took(timed.total, timed.arrived, now);
+    pub fn record_sent(&self, timed: &ResponseTiming, now: Instant) {
+        self.record(timed.last, timed.since, now);
+        self.record(timed.total, timed.arrived, now);
     }
 
     /// Records the size of a flushed journal frame.
-    pub fn flushed(&self, bytes: u64) {
+    pub fn record_flush(&self, bytes: u64) {
         let sizes = &mut self.histograms.borrow_mut().flush_bytes;
         sizes.record(bytes.min(SIZE_MAX)).expect("within the bounds");
     }
 
     /// Records the number of requests that a durable frame completed.
-    pub fn released(&self, acks: u64) {
+    pub fn record_acks(&self, acks: u64) {
         let counts = &mut self.histograms.borrow_mut().acks_per_flush;
         counts.record(acks.min(SIZE_MAX)).expect("within the bounds");
     }
@@ -185,18 +185,18 @@ mod tests {
     #[test]
     fn samples_are_recorded_per_stage_and_copied_to_snapshots() {
         let clocks = StageClocks::default();
-        clocks.took(Stage::ProduceAppend, Instant(1_000), Instant(6_000));
-        clocks.took(Stage::ProduceAppend, Instant(6_000), Instant(1_000));
-        clocks.took_each(Stage::ProduceFlush, Duration::from_secs(3_600), 7);
-        clocks.flushed(0);
-        clocks.released(3);
+        clocks.record(Stage::ProduceAppend, Instant(1_000), Instant(6_000));
+        clocks.record(Stage::ProduceAppend, Instant(6_000), Instant(1_000));
+        clocks.record_many(Stage::ProduceFlush, Duration::from_secs(3_600), 7);
+        clocks.record_flush(0);
+        clocks.record_acks(3);
         let mut copy = Histograms::default();
         clocks.with(|h| copy.copy_from(h));
         let lens: Vec<u64> = copy.all().map(Histogram::len).filter(|n| *n > 0).collect();
         assert_eq!(lens, [2, 7, 1, 1]);
         assert_eq!(copy.stages[Stage::ProduceAppend as usize].min(), 0);
         assert!((4_950..5_050).contains(&copy.stages[Stage::ProduceAppend as usize].max()));
-        clocks.took(Stage::ProduceAppend, Instant(0), Instant(64));
+        clocks.record(Stage::ProduceAppend, Instant(0), Instant(64));
         clocks.with(|h| copy.copy_from(h));
         assert_eq!(copy.stages[Stage::ProduceAppend as usize].len(), 3);
     }

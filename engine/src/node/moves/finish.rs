@@ -5,38 +5,42 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::controller::{Context, finish_moves, raise_replication};
+use crate::controller::{ControllerContext, complete_reassignments, raise_replication};
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::node::cluster::changed::Cause;
+use crate::node::cluster::change_log::ChangeCause;
 use crate::node::core::Core;
 
 /// The check interval without metadata changes, in case this broker has become the active controller.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Core<R> {
     /// Advances reassignments while this broker is the active controller. Runs on core 0 until the task is stopped.
-    pub(in crate::node) async fn tend_moves(self: Rc<Self>) {
+    pub(in crate::node) async fn run_reassignments(self: Rc<Self>) {
         loop {
-            let metadata_applied = self.followed.wait();
-            if self.leads_quorum() && !self.next_steps(&self.catalog()).is_empty() {
+            let metadata_applied = self.metadata_applied.wait();
+            if self.leads_quorum() && !self.reassignment_records(&self.catalog()).is_empty() {
                 let core = self.clone();
-                let result =
-                    self.change_here(Cause::Moves, move |catalog| (core.next_steps(catalog), ())).await;
+                let result = self
+                    .change_metadata_on_core_0(ChangeCause::Reassignment, move |catalog| {
+                        (core.reassignment_records(catalog), ())
+                    })
+                    .await;
                 if let Err(error) = result {
                     tracing::warn!("failed to advance partition reassignments, retrying: {error}");
-                    self.runtime.sleep(LOOK_EVERY).await;
+                    self.runtime.sleep(POLL_INTERVAL).await;
                 }
                 continue;
             }
-            self.within(LOOK_EVERY, metadata_applied).await;
+            self.wait_at_most(POLL_INTERVAL, metadata_applied).await;
         }
     }
 
-    fn next_steps(&self, catalog: &Catalog) -> Vec<MetadataRecord> {
-        let context = Context { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
-        let finished = finish_moves(context);
+    fn reassignment_records(&self, catalog: &Catalog) -> Vec<MetadataRecord> {
+        let context =
+            ControllerContext { image: catalog.image(), settings: catalog.broker(), cores: self.node.cores };
+        let finished = complete_reassignments(context);
         if !finished.is_empty() {
             return finished;
         }

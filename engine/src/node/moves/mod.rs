@@ -9,7 +9,7 @@
 //! | `throttle` | replication throttles for replicas that are catching up |
 
 pub(crate) mod finish;
-pub(crate) mod gone;
+pub(crate) mod remove_replica;
 pub(crate) mod run;
+pub(crate) mod state;
 pub(crate) mod throttle;
-pub(crate) mod wanted;

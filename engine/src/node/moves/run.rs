@@ -17,22 +17,22 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::base::{CoreId, PartitionKey};
-use crate::controller::{Context, move_to_core};
+use crate::controller::{ControllerContext, move_to_core};
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::{Catalog, hosted};
 use crate::node::core::Core;
-use crate::node::mailbox::mail::Mail;
-use crate::shard::{Handed, Held};
+use crate::node::mailbox::message::CoreMessage;
+use crate::shard::{PartitionHandover, QuiescedPartition};
 
 /// The pause before retrying a failed move that the metadata has already committed.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl<R: Runtime> Core<R> {
     /// Queues the move of a local partition to another core, replacing any earlier request for it. If the move fails,
     /// the partition stays on this core and the cause is logged.
     pub fn move_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) {
-        self.moves.wanted.borrow_mut().insert(key, to);
+        self.moves.pending.borrow_mut().insert(key, to);
         if !self.moves.is_running.replace(true) {
             self.runtime.spawn(self.clone().run_moves());
         }
@@ -40,21 +40,21 @@ impl<R: Runtime> Core<R> {
 
     /// Cancels the pending move of a partition. Returns `false` if there was none.
     pub fn cancel_move(&self, key: PartitionKey) -> bool {
-        self.moves.wanted.borrow_mut().remove(&key).is_some()
+        self.moves.pending.borrow_mut().remove(&key).is_some()
     }
 
     /// This core's pending moves, each with its target core.
     #[must_use]
-    pub fn moves(&self) -> Vec<(PartitionKey, CoreId)> {
-        self.moves.wanted.borrow().iter().map(|(key, to)| (*key, *to)).collect()
+    pub fn pending_moves(&self) -> Vec<(PartitionKey, CoreId)> {
+        self.moves.pending.borrow().iter().map(|(key, to)| (*key, *to)).collect()
     }
 
     async fn run_moves(self: Rc<Self>) {
         while !self.is_stopping() {
-            let next = self.moves().first().copied();
+            let next = self.pending_moves().first().copied();
             let Some((key, to)) = next else {
-                self.confirm_moves().await;
-                if self.moves.wanted.borrow().is_empty() {
+                self.checkpoint_moves().await;
+                if self.moves.pending.borrow().is_empty() {
                     break;
                 }
                 continue;
@@ -63,9 +63,9 @@ impl<R: Runtime> Core<R> {
             let is_local = self.shard.bounds(key).is_ok();
             let topic = self.catalog().topic_by_id(key.topic).map(|entry| entry.topic.name.clone());
             match owner {
-                Some(_) if is_local && to != self.id => match self.hand_over(key, to).await {
+                Some(_) if is_local && to != self.id => match self.transfer_partition(key, to).await {
                     Ok(()) => {
-                        self.moves.took.borrow_mut().insert(to);
+                        self.moves.unconfirmed_targets.borrow_mut().insert(to);
                         self.counters.partitions_moved.add(1);
                         tracing::info!(topic, partition = %key, from = self.id.0, to = to.0, "moved a partition to another core");
                     }
@@ -76,7 +76,7 @@ impl<R: Runtime> Core<R> {
                 // The partition moved before this request arrived, so forward the request to its owner.
                 Some(owner) if !is_local && owner != self.id => {
                     let forward = move |core: &Rc<Core<R>>| core.move_partition(key, to);
-                    self.mailbox.send(owner, Mail::Run(Box::new(forward)));
+                    self.mailbox.send(owner, CoreMessage::Run(Box::new(forward)));
                 }
                 _ => {}
             }
@@ -85,8 +85,8 @@ impl<R: Runtime> Core<R> {
                 && self.catalog().image().partition(key).is_some_and(is_assigned)
             {
                 // The change was committed despite the error. The partition is unavailable until it has moved.
-                self.runtime.sleep(AGAIN_AFTER).await;
-            } else if self.moves.wants(key, to) {
+                self.runtime.sleep(RETRY_BACKOFF).await;
+            } else if self.moves.is_pending(key, to) {
                 self.cancel_move(key);
             }
         }
@@ -94,20 +94,20 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Runs steps 1 to 5. On failure the partition resumes on this core, and the error describes the cause.
-    async fn hand_over(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
+    async fn transfer_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
         // Validate first, so that a rejected move never blocks appends.
         let is_assigned = decide(&self.catalog(), self.node.cores, key, to)?.is_none();
-        let (source, state) = self.shard.offer(key).await.map_err(|error| error.to_string())?;
-        let target = self.call(to, move |core| async move { core.adopt(key, state).await }).await;
+        let (source, state) = self.shard.begin_move_out(key).await.map_err(|error| error.to_string())?;
+        let target = self.call(to, move |core| async move { core.adopt_partition(key, state).await }).await;
         let assigned = match &target {
-            Ok(_) => self.name_core(key, to).await,
+            Ok(_) => self.commit_core_assignment(key, to).await,
             Err(error) => Err(error.clone()),
         };
         match (assigned, target) {
             (Ok(()), Ok(target)) => {
                 // Otherwise this core dropped the partition when it applied the metadata change.
                 if is_assigned {
-                    let has_left = self.shard.leave(key);
+                    let has_left = self.shard.complete_move_out(key);
                     assert!(has_left, "{key} must be quiesced during its move");
                 }
                 self.call(to, move |core| async move { core.shard.release(target) }).await;
@@ -116,28 +116,32 @@ impl<R: Runtime> Core<R> {
             }
             (assigned, target) => {
                 if let Ok(target) = target {
-                    self.call(to, move |core| async move { core.shard.disown(target) }).await;
+                    self.call(to, move |core| async move { core.shard.abort_move_in(target) }).await;
                 }
-                self.shard.keep(source).await;
+                self.shard.abort_move_out(source).await;
                 assigned
             }
         }
     }
 
-    async fn adopt(&self, key: PartitionKey, state: Handed) -> Result<Held, String> {
+    async fn adopt_partition(
+        &self,
+        key: PartitionKey,
+        state: PartitionHandover,
+    ) -> Result<QuiescedPartition, String> {
         let catalog = self.catalog();
         let entry = catalog.topic_by_id(key.topic).filter(|_| catalog.image().partition(key).is_some());
         let hosted = hosted(&self.node, entry.ok_or("the partition was deleted")?, key);
-        self.shard.adopt(hosted, state).await.map_err(|error| error.to_string())
+        self.shard.begin_move_in(hosted, state).await.map_err(|error| error.to_string())
     }
 
     /// Assigns the partition to the new core in the metadata. On success, every core has applied the change.
-    async fn name_core(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
-        if !self.moves.wants(key, to) {
+    async fn commit_core_assignment(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
+        if !self.moves.is_pending(key, to) {
             return Err("the move was cancelled".to_owned());
         }
         let cores = self.node.cores;
-        let change = self.change(move |catalog| match decide(catalog, cores, key, to) {
+        let change = self.change_metadata(move |catalog| match decide(catalog, cores, key, to) {
             Ok(record) => (record.into_iter().collect(), Ok(())),
             Err(refused) => (Vec::new(), Err(refused)),
         });
@@ -151,8 +155,8 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Runs step 6 for all moves since the last call. If it fails, the next move or restart completes it.
-    async fn confirm_moves(self: &Rc<Self>) {
-        let targets = self.moves.took.borrow().clone();
+    async fn checkpoint_moves(self: &Rc<Self>) {
+        let targets = self.moves.unconfirmed_targets.borrow().clone();
         for core in targets {
             let checkpointed =
                 self.call(core, |core| async move { core.shard.checkpoint_both().await }).await;
@@ -160,8 +164,8 @@ impl<R: Runtime> Core<R> {
                 return;
             }
         }
-        self.moves.took.borrow_mut().clear();
-        self.shard.let_checkpoints_forget();
+        self.moves.unconfirmed_targets.borrow_mut().clear();
+        self.shard.stop_checkpointing_moved();
     }
 }
 
@@ -171,6 +175,6 @@ fn decide(
     key: PartitionKey,
     to: CoreId,
 ) -> Result<Option<MetadataRecord>, String> {
-    let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
+    let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
     move_to_core(context, key, to).map_err(|refused| refused.message)
 }

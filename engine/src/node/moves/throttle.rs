@@ -13,33 +13,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::wanted::Side;
+use super::state::ThrottleSide;
 use crate::base::{CoreId, NodeId, PartitionKey};
 use crate::io::Runtime;
 use crate::metadata::{ConfigResource, Image};
 use crate::node::core::Core;
 
 /// The burst allowed before throttling. It matches the interval at which the leader polls its followers.
-const AHEAD: Duration = Duration::from_millis(50);
+const BURST: Duration = Duration::from_millis(50);
 
 impl<R: Runtime> Core<R> {
     /// Whether a throttle currently blocks replication of a local partition to the follower on `node`.
     pub(in crate::node) fn is_throttled(&self, node: NodeId, key: PartitionKey) -> bool {
         let now = self.monotonic();
-        let next_send = self.moves.throttles.free.borrow();
-        let is_blocked = |(side, rate): (Side, u64)| {
+        let next_send = self.moves.throttles.next_send.borrow();
+        let is_blocked = |(side, rate): (ThrottleSide, u64)| {
             let entry = next_send.get(&side).filter(|(_, charged_rate)| *charged_rate == rate);
-            rate == 0 || entry.is_some_and(|(next_send, _)| *next_send > now.after(AHEAD))
+            rate == 0 || entry.is_some_and(|(next_send, _)| *next_send > now.after(BURST))
         };
-        self.limits(node, key).into_iter().any(is_blocked)
+        self.throttle_rates(node, key).into_iter().any(is_blocked)
     }
 
     /// Charges bytes sent to a follower against its throttles.
-    pub(in crate::node) fn note_given(&self, node: NodeId, key: PartitionKey, bytes: usize) {
+    pub(in crate::node) fn charge_throttles(&self, node: NodeId, key: PartitionKey, bytes: usize) {
         let now = self.monotonic();
-        for (side, rate) in self.limits(node, key) {
+        for (side, rate) in self.throttle_rates(node, key) {
             let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
-            let mut all = self.moves.throttles.free.borrow_mut();
+            let mut all = self.moves.throttles.next_send.borrow_mut();
             let next_send = all
                 .get(&side)
                 .filter(|(_, charged_rate)| *charged_rate == rate)
@@ -49,7 +49,7 @@ impl<R: Runtime> Core<R> {
     }
 
     /// The throttles that apply to a follower, each with this core's share in bytes per second.
-    fn limits(&self, node: NodeId, key: PartitionKey) -> Vec<(Side, u64)> {
+    fn throttle_rates(&self, node: NodeId, key: PartitionKey) -> Vec<(ThrottleSide, u64)> {
         let catalog = self.catalog();
         let image = catalog.image();
         let Some(topic) = image.topic_by_id(key.topic).filter(|topic| !topic.configs.is_empty()) else {
@@ -69,21 +69,24 @@ impl<R: Runtime> Core<R> {
             && let Some(setting) = catalog.broker().given("leader.replication.throttled.rate")
             && let Ok(rate) = setting.value.parse()
         {
-            limits.push((Side::Leader, self.share(image, Side::Leader, rate)));
+            limits.push((ThrottleSide::Leader, self.throttle_share(image, ThrottleSide::Leader, rate)));
         }
         if is_listed("follower.replication.throttled.replicas", node)
             && let Some(rate) = follower_rate(image, node)
         {
-            limits.push((Side::Follower(node), self.share(image, Side::Follower(node), rate)));
+            limits.push((
+                ThrottleSide::Follower(node),
+                self.throttle_share(image, ThrottleSide::Follower(node), rate),
+            ));
         }
         limits
     }
 
     /// This core's share of a throttle rate.
-    fn share(&self, image: &Image, side: Side, rate: u64) -> u64 {
+    fn throttle_share(&self, image: &Image, side: ThrottleSide, rate: u64) -> u64 {
         let mut shares = self.moves.throttles.shares.borrow_mut();
         if shares.0 != image.position() {
-            *shares = (image.position(), count_givers(image, self.node.id));
+            *shares = (image.position(), count_sending_cores(image, self.node.id));
         }
         rate.div_ceil(shares.1.get(&side).copied().unwrap_or(1).max(1) as u64)
     }
@@ -97,15 +100,15 @@ fn follower_rate(image: &Image, node: NodeId) -> Option<u64> {
 
 /// Counts the cores that send to new replicas: on this broker for the leader throttle, and across the cluster for each
 /// follower throttle.
-fn count_givers(image: &Image, own: NodeId) -> BTreeMap<Side, usize> {
-    let mut senders: BTreeMap<Side, BTreeSet<(NodeId, CoreId)>> = BTreeMap::new();
+fn count_sending_cores(image: &Image, own: NodeId) -> BTreeMap<ThrottleSide, usize> {
+    let mut senders: BTreeMap<ThrottleSide, BTreeSet<(NodeId, CoreId)>> = BTreeMap::new();
     for state in image.unsettled_topics().flat_map(|topic| &topic.partitions) {
         let Some(leader) = state.leader.filter(|_| state.reassignment.is_some()) else { continue };
         let sender = (leader, image.core_on(leader, state));
         for node in state.adding().into_iter().filter(|node| !state.isr.contains(node)) {
-            senders.entry(Side::Follower(node)).or_default().insert(sender);
+            senders.entry(ThrottleSide::Follower(node)).or_default().insert(sender);
             if leader == own {
-                senders.entry(Side::Leader).or_default().insert(sender);
+                senders.entry(ThrottleSide::Leader).or_default().insert(sender);
             }
         }
     }

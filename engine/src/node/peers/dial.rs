@@ -3,20 +3,22 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::greet::{Away, greet};
+use super::handshake::{PeerConnectError, initiate_handshake};
 use super::identity::DuplicateRefusals;
-use super::post::PeerSetup;
+use super::queues::PeerSetup;
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
 use crate::node::core::Core;
-use crate::peer::{Dialling, GreetError, Myself, Protocols, Refusal, Whom};
+use crate::peer::{
+    DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, ProtocolVersions,
+};
 
 /// The time limit for connecting and completing the handshake.
-pub(crate) const GREETED_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The initial reconnect backoff. It doubles up to the maximum, which bounds the time to notice that a broker is back.
-pub(crate) const AGAIN_AFTER: Duration = Duration::from_millis(50);
-const AGAIN_AFTER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
+const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The pause after a refusal as a duplicate. It lets a restarted broker replace its predecessor before that one is
 /// fenced.
@@ -24,8 +26,8 @@ const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
 impl<R: Runtime> Core<R> {
     /// The identity that this broker presents in a handshake.
-    pub(super) fn myself(&self, setup: &PeerSetup) -> Myself {
-        Myself {
+    pub(super) fn handshake_identity(&self, setup: &PeerSetup) -> LocalBroker {
+        LocalBroker {
             cluster: Some(self.node.cluster).filter(|cluster| !cluster.is_nil()),
             node: self.node.id,
             directory: self.node.directory,
@@ -36,7 +38,7 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Starts maintaining a connection to a core of another broker, unless this core already does.
-    pub(in crate::node) fn connect(&self, (node, core): (NodeId, CoreId)) {
+    pub(in crate::node) fn connect_to_peer(&self, (node, core): (NodeId, CoreId)) {
         if let Some(dial) = self.peers.dial.get() {
             dial(node, core);
         }
@@ -50,29 +52,40 @@ impl<R: Runtime> Core<R> {
         (node, core): (NodeId, CoreId),
     ) {
         let outgoing = self.peers.outgoing((node, core));
-        let (mut backoff, mut last_error, mut failures) = (AGAIN_AFTER, None, 0);
+        let (mut backoff, mut last_error, mut failures) = (RECONNECT_BACKOFF, None, 0);
         let mut duplicate = DuplicateRefusals::default();
-        while !self.peers.has_ended() {
+        while !self.peers.is_shut_down() {
             let mut addresses = self.addresses_of(&setup, node);
             if addresses.is_empty() {
                 break;
             }
             addresses.retain(|address| !duplicate.is_final(address));
             if addresses.is_empty() {
-                self.runtime.sleep(AGAIN_AFTER_MAX).await;
+                self.runtime.sleep(RECONNECT_BACKOFF_MAX).await;
                 continue;
             }
             let address: Address = addresses.swap_remove(failures % addresses.len());
-            let target = Whom { node: Some(node), core };
+            let target = DialTarget { node: Some(node), core };
             let (connection, nonce) = (self.peers.next_connection(), self.runtime.random_id());
             let secret = setup.secret.clone();
-            let mut initiator =
-                Dialling::new(&self.myself(&setup), secret, self.id, connection, target, nonce);
+            let mut initiator = OutboundHandshake::new(
+                &self.handshake_identity(&setup),
+                secret,
+                self.id,
+                connection,
+                target,
+                nonce,
+            );
             if self.catalog().image().address(node) == Some(&address) {
                 initiator.expect_member();
             }
-            let handshake = greet(&network, &address, initiator);
-            match self.runtime.limited(GREETED_WITHIN, handshake).await.unwrap_or(Err(Away::Late)) {
+            let handshake = initiate_handshake(&network, &address, initiator);
+            match self
+                .runtime
+                .limited(HANDSHAKE_TIMEOUT, handshake)
+                .await
+                .unwrap_or(Err(PeerConnectError::TimedOut))
+            {
                 Ok((link, remote)) => {
                     if (self.id, core) == (CoreId(0), CoreId(0)) {
                         tracing::info!(broker = node.0, %address, "connected to another broker");
@@ -82,26 +95,29 @@ impl<R: Runtime> Core<R> {
                     outgoing.protocol.set(remote.protocol);
                     outgoing.window.borrow_mut().open(remote.window);
                     if core == CoreId(0)
-                        && remote.protocol >= Protocols::REPLICA_RECOVERY
-                        && let Some(progress) = self.peers.progress_greetings.borrow().get(&node)
+                        && remote.protocol >= ProtocolVersions::REPLICA_RECOVERY
+                        && let Some(progress) = self.peers.progress_messages.borrow().get(&node)
                     {
-                        outgoing.window.borrow_mut().begin_with(progress.clone());
+                        outgoing.window.borrow_mut().push_first(progress.clone());
                     }
-                    if let Some(greeting) = self.peers.greeting.get().filter(|_| core == CoreId(0)) {
-                        outgoing.window.borrow_mut().begin_with(greeting.clone());
+                    if let Some(greeting) = self.peers.address_message.get().filter(|_| core == CoreId(0)) {
+                        outgoing.window.borrow_mut().push_first(greeting.clone());
                     }
-                    let reason = self.tell(&outgoing, &link).await;
+                    let reason = self.run_outgoing_connection(&outgoing, &link).await;
                     outgoing.window.borrow_mut().close();
                     tracing::warn!(broker = node.0, %address, "lost the connection to another broker: {reason}");
                     last_error = None;
                     // Keep backing off if connections fail right after they open.
-                    if self.monotonic().since(connected_at) > AGAIN_AFTER_MAX {
-                        backoff = AGAIN_AFTER;
+                    if self.monotonic().since(connected_at) > RECONNECT_BACKOFF_MAX {
+                        backoff = RECONNECT_BACKOFF;
                     }
                 }
                 Err(error) => {
                     failures += 1;
-                    if matches!(error, Away::Greeting(GreetError::Refused(Refusal::Duplicate(_)))) {
+                    if matches!(
+                        error,
+                        PeerConnectError::Handshake(HandshakeError::Refused(HandshakeRefusal::Duplicate(_)))
+                    ) {
                         duplicate.record(&address);
                         backoff = DUPLICATE_RETRY;
                     }
@@ -113,8 +129,8 @@ impl<R: Runtime> Core<R> {
                 }
             }
             self.runtime.sleep(backoff).await;
-            backoff = (backoff * 2).min(AGAIN_AFTER_MAX);
+            backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
         }
-        self.peers.kept.borrow_mut().remove(&(node, core));
+        self.peers.maintained.borrow_mut().remove(&(node, core));
     }
 }

@@ -3,42 +3,50 @@
 
 use std::collections::BTreeMap;
 
-use super::post::Peers;
+use super::queues::Peers;
 use crate::io::Address;
 use crate::metadata::Image;
 use crate::node::process::Node;
-use crate::peer::{Guest, Refusal};
+use crate::peer::{ConnectingBroker, HandshakeRefusal};
 
 /// After this many refusals as a duplicate, about 15 s, the other process is certainly alive. The connection of a
 /// crashed predecessor is closed within 2 s.
 const DUPLICATE_REFUSALS_MAX: u32 = 60;
 
 /// Checks an authenticated peer against the registered and connected brokers. Runs on core 0.
-pub(super) fn screen(peer: &Guest, node: &Node, image: &Image, peers: &Peers) -> Option<Refusal> {
+pub(super) fn screen(
+    peer: &ConnectingBroker,
+    node: &Node,
+    image: &Image,
+    peers: &Peers,
+) -> Option<HandshakeRefusal> {
     if !node.cluster.is_nil() && peer.cluster.is_some_and(|cluster| cluster != node.cluster) {
         go_offline_if_split(peer, node, image);
-        return Some(Refusal::Cluster(node.cluster));
+        return Some(HandshakeRefusal::ClusterMismatch(node.cluster));
     }
     match image.session(peer.node) {
         Some(session) if session.incarnation == peer.incarnation => return None,
         Some(session) if !session.is_fenced && session.directory != peer.directory => {
-            return Some(Refusal::Taken(peer.node));
+            return Some(HandshakeRefusal::NodeIdInUse(peer.node));
         }
         _ => {}
     }
-    let connected = peers.find_guest(peer.node, |other| other.incarnation != peer.incarnation)?;
+    let connected = peers.find_incoming(peer.node, |other| other.incarnation != peer.incarnation)?;
     Some(if connected.directory == peer.directory {
-        Refusal::Duplicate(peer.node)
+        HandshakeRefusal::Duplicate(peer.node)
     } else {
-        Refusal::Taken(peer.node)
+        HandshakeRefusal::NodeIdInUse(peer.node)
     })
 }
 
 /// A broker that lost its disk while the rest of its cluster was down has created a cluster of its own. Clients of the
 /// original cluster still use its address, so it must stop accepting their records. Its data is kept.
-fn go_offline_if_split(peer: &Guest, node: &Node, image: &Image) {
-    let is_claimed = peer.wants_member && peer.wanted_node == Some(node.id);
-    if !is_claimed || image.brokers().any(|(other, _)| other != node.id) || node.standing.lost().is_some() {
+fn go_offline_if_split(peer: &ConnectingBroker, node: &Node, image: &Image) {
+    let is_claimed = peer.target_is_member && peer.target_node == Some(node.id);
+    if !is_claimed
+        || image.brokers().any(|(other, _)| other != node.id)
+        || node.directory_status.lost_reason().is_some()
+    {
         return;
     }
     let reason = format!(
@@ -47,7 +55,7 @@ fn go_offline_if_split(peer: &Guest, node: &Node, image: &Image) {
         peer.node.0, node.id.0, node.data_dir
     );
     tracing::error!("{reason}");
-    node.standing.lose(reason);
+    node.directory_status.mark_lost(reason);
 }
 
 /// Addresses that refused this process as a duplicate. A copy that kept dialling would replace the original at its next

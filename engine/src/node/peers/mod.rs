@@ -14,10 +14,10 @@
 //! acknowledges. Two brokers that connect to each other at the same time therefore need not agree on which connection
 //! to keep.
 
+pub(crate) mod accept;
 pub(crate) mod dial;
-pub(crate) mod greet;
+mod discovery;
+pub(crate) mod handshake;
 mod identity;
-mod meet;
-pub(crate) mod post;
-pub(crate) mod talk;
-pub(crate) mod welcome;
+pub(crate) mod queues;
+pub(crate) mod transport;

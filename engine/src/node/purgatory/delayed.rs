@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
-use super::produce::{Appendee, Lack, Lacks};
+use super::produce::{AckError, AckErrors, AppendedPartition};
 use crate::base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 
 /// Identifies a delayed fetch by the core that serves it and a sequence number on that core.
@@ -19,21 +19,21 @@ pub(crate) type FetchId = (CoreId, u64);
 
 /// The delayed requests that watch the partitions of one core. `P` is the value returned when a produce completes.
 pub(crate) struct Purgatory<P> {
-    partitions: FxHashMap<PartitionKey, Watched>,
+    partitions: FxHashMap<PartitionKey, PartitionWatchers>,
     produces: Slab<DelayedProduce<P>>,
     /// The sequence number and slab key of each completed produce.
     completed: VecDeque<(u64, usize)>,
     /// No produce times out before this time.
-    none_until: Instant,
+    earliest_deadline: Instant,
     /// The sequence number of the latest produce. Completed produces are returned in arrival order.
-    last: u64,
+    last_sequence: u64,
     fetches: FxHashMap<FetchId, DelayedFetch>,
     /// Fetches with a changed partition that have not been notified yet.
     woken: VecDeque<FetchId>,
 }
 
 /// The delayed requests that watch one partition.
-struct Watched {
+struct PartitionWatchers {
     /// The most recently reported high watermark.
     high_watermark: Offset,
     /// The required offset, response position and slab key of each waiting produce, sorted by offset.
@@ -45,14 +45,14 @@ struct Watched {
 }
 
 struct DelayedProduce<P> {
-    number: u64,
+    sequence: u64,
     /// The number of partitions that the request still waits for.
-    left: usize,
+    remaining: usize,
     /// The errors of the partitions that have failed so far.
-    lacks: Lacks,
+    errors: AckErrors,
     /// When the request times out.
-    until: Instant,
-    then: P,
+    deadline: Instant,
+    completion: P,
 }
 
 struct DelayedFetch {
@@ -67,8 +67,8 @@ impl<P> Default for Purgatory<P> {
             partitions: FxHashMap::default(),
             produces: Slab::new(),
             completed: VecDeque::new(),
-            none_until: Instant(u64::MAX),
-            last: 0,
+            earliest_deadline: Instant(u64::MAX),
+            last_sequence: 0,
             fetches: FxHashMap::default(),
             woken: VecDeque::new(),
         }
@@ -77,7 +77,7 @@ impl<P> Default for Purgatory<P> {
 
 impl<P> Purgatory<P> {
     /// The number of produces that are waiting, or have completed but not been collected.
-    pub(crate) fn produces(&self) -> usize {
+    pub(crate) fn produce_count(&self) -> usize {
         self.produces.len()
     }
 
@@ -86,22 +86,22 @@ impl<P> Purgatory<P> {
     /// completion and any errors immediately if there is nothing to wait for.
     pub(crate) fn delay_produce(
         &mut self,
-        appended: &[Appendee],
+        appended: &[AppendedPartition],
         deadline: Instant,
         completion: P,
         lookup: impl Fn(PartitionKey) -> Option<(LeaderEpoch, Offset)>,
-    ) -> Option<(P, Lacks)> {
+    ) -> Option<(P, AckErrors)> {
         let slot = self.produces.vacant_key();
-        let (mut remaining, mut errors) = (0, Lacks::new());
-        for &Appendee { key, end, epoch, place: position } in appended {
+        let (mut remaining, mut errors) = (0, AckErrors::new());
+        for &AppendedPartition { key, end, epoch, position } in appended {
             let known = lookup(key);
             // While the request waited for buffer space for one partition, another of its partitions may have changed
             // leader. A different batch may now be at these offsets.
             if known.is_some_and(|(newest, _)| newest != epoch) {
-                errors.push((position, Lack::Leader));
+                errors.push((position, AckError::NotLeader));
                 continue;
             }
-            let Some(watchers) = self.watched(key, |_| known.map(|known| known.1)) else { continue };
+            let Some(watchers) = self.watchers(key, |_| known.map(|known| known.1)) else { continue };
             if end <= watchers.high_watermark {
                 continue;
             }
@@ -113,14 +113,14 @@ impl<P> Purgatory<P> {
         if remaining == 0 {
             return Some((completion, errors));
         }
-        self.last += 1;
-        self.none_until = self.none_until.min(deadline);
+        self.last_sequence += 1;
+        self.earliest_deadline = self.earliest_deadline.min(deadline);
         self.produces.insert(DelayedProduce {
-            number: self.last,
-            left: remaining,
-            lacks: errors,
-            until: deadline,
-            then: completion,
+            sequence: self.last_sequence,
+            remaining,
+            errors,
+            deadline,
+            completion,
         });
         None
     }
@@ -133,7 +133,7 @@ impl<P> Purgatory<P> {
         high_watermark: impl Fn(PartitionKey) -> Option<Offset>,
     ) {
         for &key in &keys {
-            if let Some(watchers) = self.watched(key, &high_watermark) {
+            if let Some(watchers) = self.watchers(key, &high_watermark) {
                 watchers.fetches.push(id);
             }
         }
@@ -156,7 +156,7 @@ impl<P> Purgatory<P> {
 
     /// Completes produces and wakes fetches after a partition has changed. `high_watermark` is `None` if
     /// it was removed.
-    pub(crate) fn changed(&mut self, key: PartitionKey, high_watermark: Option<Offset>) {
+    pub(crate) fn partition_changed(&mut self, key: PartitionKey, high_watermark: Option<Offset>) {
         let Some(watchers) = self.partitions.get_mut(&key) else { return };
         watchers.high_watermark = high_watermark.unwrap_or(Offset(i64::MAX));
         while let Some(&(end, _, slot)) = watchers.produces.front()
@@ -164,9 +164,9 @@ impl<P> Purgatory<P> {
         {
             watchers.produces.pop_front();
             let produce = &mut self.produces[slot as usize];
-            produce.left -= 1;
-            if produce.left == 0 {
-                self.completed.push_back((produce.number, slot as usize));
+            produce.remaining -= 1;
+            if produce.remaining == 0 {
+                self.completed.push_back((produce.sequence, slot as usize));
             }
         }
         for id in &watchers.fetches {
@@ -186,9 +186,9 @@ impl<P> Purgatory<P> {
     }
 
     /// Removes the next completed produce and returns it with its partition errors.
-    pub(crate) fn next_completed(&mut self) -> Option<(P, Lacks)> {
+    pub(crate) fn next_completed(&mut self) -> Option<(P, AckErrors)> {
         let (_, slot) = self.completed.pop_front()?;
-        let DelayedProduce { then: completion, lacks: errors, .. } = self.produces.remove(slot);
+        let DelayedProduce { completion, errors, .. } = self.produces.remove(slot);
         Some((completion, errors))
     }
 
@@ -204,24 +204,28 @@ impl<P> Purgatory<P> {
     }
 
     /// Removes and returns all waiting produces, for when their batches can no longer be made durable.
-    pub(crate) fn give_up(&mut self) -> Vec<P> {
+    pub(crate) fn fail_all(&mut self) -> Vec<P> {
         self.partitions.values_mut().for_each(|watchers| watchers.produces.clear());
-        let mut waiting: Vec<(u64, usize)> =
-            self.produces.iter().filter(|(_, p)| p.left > 0).map(|(slot, p)| (p.number, slot)).collect();
+        let mut waiting: Vec<(u64, usize)> = self
+            .produces
+            .iter()
+            .filter(|(_, p)| p.remaining > 0)
+            .map(|(slot, p)| (p.sequence, slot))
+            .collect();
         waiting.sort_unstable();
-        waiting.into_iter().map(|(_, slot)| self.produces.remove(slot).then).collect()
+        waiting.into_iter().map(|(_, slot)| self.produces.remove(slot).completion).collect()
     }
 
     /// Fails this partition with `error` in every produce that waits for it. Those requests keep waiting for their
     /// other partitions. Returns whether any request was affected.
-    pub(crate) fn give_up_on(&mut self, key: PartitionKey, error: Lack) -> bool {
+    pub(crate) fn fail_partition(&mut self, key: PartitionKey, error: AckError) -> bool {
         let Some(watchers) = self.partitions.get_mut(&key) else { return false };
-        if error == Lack::Leader && planted(Bug::AnswerForReplaced) {
+        if error == AckError::NotLeader && planted(Bug::AnswerForReplaced) {
             return false;
         }
         let waiting = std::mem::take(&mut watchers.produces);
         for &(_, position, slot) in &waiting {
-            self.lack(slot, (position, error));
+            self.record_error(slot, (position, error));
         }
         self.sort_completed();
         !waiting.is_empty()
@@ -229,45 +233,46 @@ impl<P> Purgatory<P> {
 
     /// Times out the produces whose deadline has passed. Returns whether there were any.
     pub(crate) fn expire(&mut self, now: Instant) -> bool {
-        if now < self.none_until {
+        if now < self.earliest_deadline {
             return false;
         }
         let mut late = Vec::new();
-        let is_late = |slot: u32| self.produces[slot as usize].until <= now;
+        let is_late = |slot: u32| self.produces[slot as usize].deadline <= now;
         for watchers in self.partitions.values_mut() {
             late.extend(watchers.produces.iter().copied().filter(|&(_, _, slot)| is_late(slot)));
             watchers.produces.retain(|&(_, _, slot)| !is_late(slot));
         }
         for &(_, position, slot) in &late {
-            self.lack(slot, (position, Lack::Time));
+            self.record_error(slot, (position, AckError::TimedOut));
         }
-        let waiting = self.produces.iter().filter(|(_, produce)| produce.left > 0);
-        self.none_until = waiting.map(|(_, produce)| produce.until).min().unwrap_or(Instant(u64::MAX));
+        let waiting = self.produces.iter().filter(|(_, produce)| produce.remaining > 0);
+        self.earliest_deadline =
+            waiting.map(|(_, produce)| produce.deadline).min().unwrap_or(Instant(u64::MAX));
         self.sort_completed();
         !late.is_empty()
     }
 
-    fn lack(&mut self, slot: u32, error: (u32, Lack)) {
+    fn record_error(&mut self, slot: u32, error: (u32, AckError)) {
         let produce = &mut self.produces[slot as usize];
-        produce.lacks.push(error);
-        produce.left -= 1;
-        if produce.left == 0 {
-            self.completed.push_back((produce.number, slot as usize));
+        produce.errors.push(error);
+        produce.remaining -= 1;
+        if produce.remaining == 0 {
+            self.completed.push_back((produce.sequence, slot as usize));
         }
     }
 
-    fn watched(
+    fn watchers(
         &mut self,
         key: PartitionKey,
         high_watermark: impl Fn(PartitionKey) -> Option<Offset>,
-    ) -> Option<&mut Watched> {
+    ) -> Option<&mut PartitionWatchers> {
         use std::collections::hash_map::Entry;
         match self.partitions.entry(key) {
             Entry::Occupied(entry) => Some(entry.into_mut()),
             Entry::Vacant(entry) => {
                 let high_watermark = high_watermark(key)?;
                 let (produces, fetches) = (VecDeque::new(), Vec::new());
-                Some(entry.insert(Watched { high_watermark, produces, fetches, ended: 0 }))
+                Some(entry.insert(PartitionWatchers { high_watermark, produces, fetches, ended: 0 }))
             }
         }
     }
@@ -289,9 +294,9 @@ impl<P> Purgatory<P> {
             assert!(ended * 2 <= watchers.fetches.len(), "{key}: ended fetches were not purged");
             waits += watchers.produces.len();
         }
-        let remaining: usize = self.produces.iter().map(|(_, produce)| produce.left).sum();
+        let remaining: usize = self.produces.iter().map(|(_, produce)| produce.remaining).sum();
         assert!(remaining == waits, "{waits} watch entries, but produces wait for {remaining} partitions");
-        let completed = self.produces.iter().filter(|(_, produce)| produce.left == 0).count();
+        let completed = self.produces.iter().filter(|(_, produce)| produce.remaining == 0).count();
         assert!(completed == self.completed.len(), "each completed produce must be queued exactly once");
     }
 }
@@ -322,7 +327,7 @@ mod tests {
             .collect()
     }
 
-    fn completed(purgatory: &mut Purgatory<u32>) -> Vec<(u32, Vec<(u32, Lack)>)> {
+    fn completed(purgatory: &mut Purgatory<u32>) -> Vec<(u32, Vec<(u32, AckError)>)> {
         purgatory.sort_completed();
         purgatory.check();
         std::iter::from_fn(|| purgatory.next_completed())
@@ -342,10 +347,10 @@ mod tests {
         ends: &[(PartitionKey, Offset)],
         number: u32,
         lookup: impl Fn(PartitionKey) -> Option<(LeaderEpoch, Offset)>,
-    ) -> Option<Vec<(u32, Lack)>> {
-        let appended: Vec<Appendee> = (0..)
+    ) -> Option<Vec<(u32, AckError)>> {
+        let appended: Vec<AppendedPartition> = (0..)
             .zip(ends)
-            .map(|(position, &(key, end))| Appendee { key, end, epoch: EPOCH, place: position })
+            .map(|(position, &(key, end))| AppendedPartition { key, end, epoch: EPOCH, position })
             .collect();
         purgatory.delay_produce(&appended, NEVER, number, lookup).map(|(_, errors)| errors.to_vec())
     }
@@ -356,12 +361,12 @@ mod tests {
         let ends = [(key(0), Offset(5)), (key(1), Offset(3))];
         assert_eq!(delay(&mut purgatory, &ends, 1, at_zero), None);
         assert_eq!(delay(&mut purgatory, &[(key(1), Offset(4))], 2, at_zero), None);
-        purgatory.changed(key(0), Some(Offset(4)));
-        purgatory.changed(key(1), Some(Offset(4)));
+        purgatory.partition_changed(key(0), Some(Offset(4)));
+        purgatory.partition_changed(key(1), Some(Offset(4)));
         assert_eq!(succeeded(&mut purgatory), [2]);
-        purgatory.changed(key(0), Some(Offset(5)));
+        purgatory.partition_changed(key(0), Some(Offset(5)));
         assert_eq!(succeeded(&mut purgatory), [1]);
-        assert_eq!(purgatory.produces(), 0);
+        assert_eq!(purgatory.produce_count(), 0);
     }
 
     #[test]
@@ -370,7 +375,7 @@ mod tests {
         for (end, number) in [(5, 1), (9, 2), (5, 3)] {
             assert_eq!(delay(&mut purgatory, &[(key(0), Offset(end))], number, at_zero), None);
         }
-        purgatory.changed(key(0), Some(Offset(5)));
+        purgatory.partition_changed(key(0), Some(Offset(5)));
         assert_eq!(succeeded(&mut purgatory), [1, 3]);
         assert_eq!(delay(&mut purgatory, &[(key(0), Offset(5))], 4, |_| None), Some(Vec::new()));
     }
@@ -382,8 +387,8 @@ mod tests {
             let end = Offset(i64::from(number) + 1);
             assert_eq!(delay(&mut purgatory, &[(key(number as i32 % 2), end)], number, at_zero), None);
         }
-        purgatory.changed(key(1), Some(Offset(6)));
-        purgatory.changed(key(0), Some(Offset(3)));
+        purgatory.partition_changed(key(1), Some(Offset(6)));
+        purgatory.partition_changed(key(0), Some(Offset(3)));
         assert_eq!(succeeded(&mut purgatory), [0, 1, 2, 3, 5]);
     }
 
@@ -393,7 +398,7 @@ mod tests {
         let fetch = (CoreId(1), 7);
         purgatory.delay_fetch(fetch, vec![key(0), key(1)], |_| Some(Offset::ZERO));
         assert_eq!(delay(&mut purgatory, &[(key(0), Offset(5))], 1, at_zero), None);
-        purgatory.changed(key(0), None);
+        purgatory.partition_changed(key(0), None);
         assert_eq!(succeeded(&mut purgatory), [1]);
         assert_eq!((purgatory.next_woken(), purgatory.next_woken()), (Some(fetch), None));
         assert_eq!(delay(&mut purgatory, &[(key(0), Offset(5))], 2, |_| None), Some(Vec::new()));
@@ -406,14 +411,17 @@ mod tests {
         for (number, keys) in [(1, vec![0, 1]), (2, vec![1]), (3, vec![0])] {
             assert_eq!(delay(&mut purgatory, &all_of(&keys), number, at_zero), None);
         }
-        assert!(purgatory.give_up_on(key(0), Lack::Leader) && !purgatory.give_up_on(key(2), Lack::Leader));
+        assert!(
+            purgatory.fail_partition(key(0), AckError::NotLeader)
+                && !purgatory.fail_partition(key(2), AckError::NotLeader)
+        );
         assert_eq!(
             completed(&mut purgatory),
-            [(3, vec![(0, Lack::Leader)])],
+            [(3, vec![(0, AckError::NotLeader)])],
             "request 1 still waits for partition 1"
         );
-        purgatory.changed(key(1), Some(Offset(5)));
-        assert_eq!(completed(&mut purgatory), [(1, vec![(0, Lack::Leader)]), (2, vec![])]);
+        purgatory.partition_changed(key(1), Some(Offset(5)));
+        assert_eq!(completed(&mut purgatory), [(1, vec![(0, AckError::NotLeader)]), (2, vec![])]);
     }
 
     #[test]
@@ -421,22 +429,26 @@ mod tests {
         let mut purgatory = Purgatory::default();
         let lookup = |key: PartitionKey| Some((LeaderEpoch(EPOCH.0 + key.index), Offset(9)));
         let ends = [(key(0), Offset(5)), (key(1), Offset(5))];
-        assert_eq!(delay(&mut purgatory, &ends, 1, lookup), Some(vec![(1, Lack::Leader)]));
+        assert_eq!(delay(&mut purgatory, &ends, 1, lookup), Some(vec![(1, AckError::NotLeader)]));
     }
 
     #[test]
     fn a_timeout_fails_only_the_uncommitted_partitions() {
         let mut purgatory = Purgatory::default();
         for (number, deadline) in [(1, 10), (2, 30), (3, 20)] {
-            let appended =
-                |index, position| Appendee { key: key(index), end: Offset(5), epoch: EPOCH, place: position };
+            let appended = |index, position| AppendedPartition {
+                key: key(index),
+                end: Offset(5),
+                epoch: EPOCH,
+                position,
+            };
             let both = [appended(0, 7), appended(1, 8)];
             assert_eq!(purgatory.delay_produce(&both, Instant(deadline), number, at_zero), None);
         }
         assert!(!purgatory.expire(Instant(9)));
-        purgatory.changed(key(0), Some(Offset(5)));
+        purgatory.partition_changed(key(0), Some(Offset(5)));
         assert!(purgatory.expire(Instant(20)));
-        let late = vec![(8, Lack::Time)];
+        let late = vec![(8, AckError::TimedOut)];
         assert_eq!(completed(&mut purgatory), [(1, late.clone()), (3, late.clone())]);
         assert!(!purgatory.expire(Instant(29)) && purgatory.expire(Instant(30)));
         assert_eq!(completed(&mut purgatory), [(2, late)]);
@@ -448,10 +460,10 @@ mod tests {
         let [first, second] = [(CoreId(0), 1), (CoreId(0), 2)];
         purgatory.delay_fetch(first, vec![key(0), key(1)], |_| Some(Offset::ZERO));
         purgatory.delay_fetch(second, vec![key(1)], |_| Some(Offset::ZERO));
-        purgatory.changed(key(0), Some(Offset(1)));
-        purgatory.changed(key(1), Some(Offset(1)));
+        purgatory.partition_changed(key(0), Some(Offset(1)));
+        purgatory.partition_changed(key(1), Some(Offset(1)));
         assert_eq!(std::iter::from_fn(|| purgatory.next_woken()).collect::<Vec<_>>(), [first, second]);
-        purgatory.changed(key(1), Some(Offset(2)));
+        purgatory.partition_changed(key(1), Some(Offset(2)));
         purgatory.end_fetch(first);
         purgatory.check();
         assert_eq!(std::iter::from_fn(|| purgatory.next_woken()).collect::<Vec<_>>(), [second]);
@@ -478,9 +490,9 @@ mod tests {
                     waiting.push((number, required));
                 } else if action < 5 {
                     watermarks[at] = ends[at].min(watermarks[at] + more);
-                    purgatory.changed(key(index), Some(Offset(watermarks[at])));
+                    purgatory.partition_changed(key(index), Some(Offset(watermarks[at])));
                 } else {
-                    let failed = purgatory.give_up();
+                    let failed = purgatory.fail_all();
                     prop_assert_eq!(failed, waiting.drain(..).map(|(number, _)| number).collect::<Vec<_>>());
                 }
                 let is_committed = |required: &[(usize, i64)]| required.iter().all(|&(at, end)| end <= watermarks[at]);

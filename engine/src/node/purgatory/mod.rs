@@ -12,5 +12,5 @@
 pub(crate) mod acknowledge;
 pub(crate) mod delayed;
 pub(crate) mod fetch;
-pub(crate) mod fetches;
+pub(crate) mod fetch_signals;
 pub(crate) mod produce;

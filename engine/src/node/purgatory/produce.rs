@@ -10,8 +10,8 @@ use wire::ErrorCode;
 
 use crate::base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use crate::io::Runtime;
-use crate::node::connection::outbox::{Outbox, Slot};
-use crate::node::connection::piece::Piece;
+use crate::node::connection::outbox::{Outbox, ResponseSlot};
+use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::shard::{AppendError, Appended, FrameTimes, Ticket};
 
@@ -23,16 +23,16 @@ pub enum Acks {
     /// `acks=all`: the batches are below the high watermark.
     All {
         /// When the request's `timeout_ms` expires.
-        until: Instant,
+        deadline: Instant,
     },
 }
 
 impl Acks {
     /// Derives the condition from the `acks` and `timeout_ms` of a request that arrived at `now`.
-    pub(crate) fn of(acks: i16, timeout_ms: i32, now: Instant) -> Acks {
+    pub(crate) fn from_request(acks: i16, timeout_ms: i32, now: Instant) -> Acks {
         let timeout = Duration::from_millis(timeout_ms.max(0).unsigned_abs().into());
         if acks == -1 && !planted(Bug::AcknowledgeAlone) {
-            Acks::All { until: now.after(timeout) }
+            Acks::All { deadline: now.after(timeout) }
         } else {
             Acks::Leader
         }
@@ -41,53 +41,53 @@ impl Acks {
 
 /// Why an appended batch cannot be acknowledged. The batch may still be committed, and the producer may retry it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lack {
+pub enum AckError {
     /// `timeout_ms` expired before the whole ISR had the batch.
-    Time,
+    TimedOut,
     /// The ISR is smaller than `min.insync.replicas`.
-    Replicas,
+    NotEnoughReplicas,
     /// This broker lost the leadership of the partition.
-    Leader,
+    NotLeader,
 }
 
-impl Lack {
+impl AckError {
     /// The error code for the produce response.
     pub(crate) fn code(self) -> ErrorCode {
         match self {
-            Lack::Time => ErrorCode::RequestTimedOut,
-            Lack::Replicas => ErrorCode::NotEnoughReplicasAfterAppend,
-            Lack::Leader => ErrorCode::NotLeaderOrFollower,
+            AckError::TimedOut => ErrorCode::RequestTimedOut,
+            AckError::NotEnoughReplicas => ErrorCode::NotEnoughReplicasAfterAppend,
+            AckError::NotLeader => ErrorCode::NotLeaderOrFollower,
         }
     }
 }
 
 /// The failed partitions of a produce request, each identified by the byte position of its result in the response.
-pub(crate) type Lacks = SmallVec<[(u32, Lack); 1]>;
+pub(crate) type AckErrors = SmallVec<[(u32, AckError); 1]>;
 
 /// A batch that a produce request appended to one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Appendee {
+pub(crate) struct AppendedPartition {
     pub(super) key: PartitionKey,
     /// The offset after the batch's last record.
     pub(super) end: Offset,
     /// The leader epoch in which the batch was appended.
     pub(super) epoch: LeaderEpoch,
     /// The byte position of the partition's result in the encoded response.
-    pub(super) place: u32,
+    pub(super) position: u32,
 }
 
 /// The batches that one produce request has appended on one core.
-pub(crate) struct Taken {
+pub(crate) struct ProduceAppends {
     acks: Acks,
     ticket: Option<Ticket>,
     /// Filled only for `acks=all`.
-    appended: SmallVec<[Appendee; 2]>,
+    appended: SmallVec<[AppendedPartition; 2]>,
 }
 
-impl Taken {
+impl ProduceAppends {
     /// Creates an empty set of appends.
-    pub(crate) fn new(acks: Acks) -> Taken {
-        Taken { acks, ticket: None, appended: SmallVec::new() }
+    pub(crate) fn new(acks: Acks) -> ProduceAppends {
+        ProduceAppends { acks, ticket: None, appended: SmallVec::new() }
     }
 
     /// Records an appended batch whose result starts at byte `position` of the response.
@@ -95,7 +95,7 @@ impl Taken {
         self.ticket = self.ticket.max(Some(appended.ticket));
         if self.acks != Acks::Leader {
             let Appended { end, leader_epoch: epoch, .. } = *appended;
-            self.appended.push(Appendee { key, end, epoch, place: position as u32 });
+            self.appended.push(AppendedPartition { key, end, epoch, position: position as u32 });
         }
     }
 
@@ -114,7 +114,7 @@ impl Taken {
         self.ticket.unwrap_or_default()
     }
 
-    pub(super) fn appended(&self) -> &[Appendee] {
+    pub(super) fn appended(&self) -> &[AppendedPartition] {
         &self.appended
     }
 }
@@ -122,17 +122,17 @@ impl Taken {
 /// Collects the results of a produce request whose batches are appended on several cores.
 pub trait AppendSink {
     /// Reports the outcome of one part of the request. `errors` lists failures that occurred after a successful append.
-    fn appended(&self, part: u32, result: Result<Appended, AppendError>, errors: &Lacks);
+    fn appended(&self, part: u32, result: Result<Appended, AppendError>, errors: &AckErrors);
 }
 
 /// The action to take when a produce request can be acknowledged.
-pub(crate) enum Then<R: Runtime> {
+pub(crate) enum ProduceCompletion<R: Runtime> {
     /// Sends the prepared response to the client.
-    Reply(Rc<Outbox<Piece<R>>>, Slot, Reply<Piece<R>>),
+    Reply(Rc<Outbox<RecordBytes<R>>>, ResponseSlot, Reply<RecordBytes<R>>),
     /// Completes the local part of a request that spans several cores.
     Part(Rc<dyn AppendSink>, u32, Appended),
     /// Sends the result to the core that received the request.
-    Mail {
+    CrossCore {
         /// The core that received the request.
         to: CoreId,
         /// The ID of the request on that core.
@@ -147,17 +147,17 @@ pub(crate) enum Then<R: Runtime> {
 }
 
 /// A produce request that awaits acknowledgement.
-pub(crate) struct Waiting<R: Runtime> {
+pub(crate) struct UnackedProduce<R: Runtime> {
     /// The ticket of the last journal frame that holds one of the request's batches.
     pub(super) ticket: Ticket,
     /// When the batches were appended.
-    pub(super) since: Instant,
-    pub(super) then: Then<R>,
+    pub(super) appended_at: Instant,
+    pub(super) completion: ProduceCompletion<R>,
 }
 
 /// The journal frame whose requests are being acknowledged, for latency metrics.
 #[derive(Clone, Copy)]
-pub(super) struct Released {
+pub(super) struct AckedFrame {
     pub(super) times: FrameTimes,
     /// The number of the frame's requests acknowledged so far.
     pub(super) acks: u64,
@@ -166,20 +166,20 @@ pub(super) struct Released {
 /// A core's acknowledgement state, including the `acks=1` requests, which wait only for the local journal. Frames
 /// become durable in order, so a FIFO queue suffices and a commit visits only the requests that it completes.
 pub struct Acknowledgements<R: Runtime> {
-    pub(super) line: RefCell<VecDeque<Waiting<R>>>,
-    pub(super) touched: RefCell<Vec<Rc<Outbox<Piece<R>>>>>,
-    pub(super) frame: Cell<Option<Released>>,
+    pub(super) queue: RefCell<VecDeque<UnackedProduce<R>>>,
+    pub(super) outboxes_to_flush: RefCell<Vec<Rc<Outbox<RecordBytes<R>>>>>,
+    pub(super) frame: Cell<Option<AckedFrame>>,
     /// The ticket of the last frame recorded in the flush metrics.
-    pub(super) counted: Cell<u64>,
+    pub(super) last_counted_ticket: Cell<u64>,
 }
 
 impl<R: Runtime> Default for Acknowledgements<R> {
     fn default() -> Self {
         Acknowledgements {
-            line: Default::default(),
-            touched: Default::default(),
+            queue: Default::default(),
+            outboxes_to_flush: Default::default(),
             frame: Default::default(),
-            counted: Default::default(),
+            last_counted_ticket: Default::default(),
         }
     }
 }

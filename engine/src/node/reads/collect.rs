@@ -15,15 +15,15 @@ use std::cell::{Cell, RefCell};
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 
-use super::want::ReadWant;
+use super::types::PartitionReadRequest;
 use crate::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
 use crate::log::index::AbortedTxn;
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::core::Core;
-use crate::shard::{Bounds, FetchError, Hot, Isolation};
+use crate::shard::{FetchError, Isolation, LogBounds, MemoryRead};
 
 /// The number of partitions that one fetch reads from disk concurrently on one core.
-const LANES: usize = 16;
+const CONCURRENT_READS_MAX: usize = 16;
 
 /// The number of bytes read from a partition before they are copied. A larger batch is still read whole.
 pub(crate) const STEP_BYTES: usize = 1024 * 1024;
@@ -33,42 +33,42 @@ const SLICE_BYTES_MIN: usize = 2 * 1024;
 
 /// Options for reading the partitions of one core for a fetch.
 #[derive(Clone, Copy, Debug)]
-pub struct Manner {
+pub struct FetchReadOptions {
     /// The first partition returns at least one batch regardless of its size limit, provided that the batch is in
     /// memory or `is_only_read` applies.
-    pub whole: bool,
+    pub at_least_one: bool,
     /// The fetch reads no other partition before it sends the response or copies these records, so it can keep the disk
     /// read buffers without risking a deadlock.
-    pub alone: bool,
+    pub is_only_read: bool,
 }
 
 /// The result of reading one partition, on the core that hosts it.
-pub(crate) struct Found<R: Runtime> {
+pub(crate) struct CollectedPartition<R: Runtime> {
     /// The partition's offset bounds at the time of the read.
-    pub(crate) bounds: Bounds,
-    pub(crate) records: Records<R>,
+    pub(crate) bounds: LogBounds,
+    pub(crate) records: CollectedRecords<R>,
     /// The aborted transactions that overlap the records, for `read_committed` consumers.
     pub(crate) aborted: Vec<AbortedTxn>,
 }
 
 /// Whole batches, in order.
-pub(crate) enum Records<R: Runtime> {
+pub(crate) enum CollectedRecords<R: Runtime> {
     /// Slices of the buffers that already hold the batches.
-    Kept(SmallVec<[Slice<Chunk<R>>; 4]>),
+    Pinned(SmallVec<[Slice<Chunk<R>>; 4]>),
     Copied(Vec<Vec<u8>>),
 }
 
 /// An upper bound on the bytes that the slices pin. Each slice keeps its whole read buffer alive.
-fn memory_of<C>(slices: &[Slice<C>]) -> usize {
+fn pinned_bytes<C>(slices: &[Slice<C>]) -> usize {
     slices.len() * IO_BYTES_MAX
 }
 
-async fn copy<R: Runtime>(core: &Core<R>, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {
+async fn copy_slices<R: Runtime>(core: &Core<R>, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
     for slice in slices {
         let work = core.begin_work();
         bytes.extend_from_slice(slice);
-        core.fair(work).await;
+        core.end_work(work).await;
     }
     bytes
 }
@@ -76,43 +76,46 @@ async fn copy<R: Runtime>(core: &Core<R>, slices: &[Slice<Chunk<R>>]) -> Vec<u8>
 impl<R: Runtime> Core<R> {
     /// Reads partitions of this core, each up to its own limit. Log buffers that the result pins are
     /// charged to `lease`.
-    pub(crate) async fn collect(
+    pub(crate) async fn collect_partitions(
         &self,
-        requests: &[ReadWant],
-        options: Manner,
+        requests: &[PartitionReadRequest],
+        options: FetchReadOptions,
         lease: &mut LeaseGuard,
-    ) -> Vec<Result<Found<R>, FetchError>> {
+    ) -> Vec<Result<CollectedPartition<R>, FetchError>> {
         let mut allowed = self.leases.allowance();
         let mut results = Vec::with_capacity(requests.len());
         for (index, request) in requests.iter().enumerate() {
-            results.push(self.collect_hot(request, options.whole && index == 0, &mut allowed, lease).await);
+            results.push(
+                self.collect_from_memory(request, options.at_least_one && index == 0, &mut allowed, lease)
+                    .await,
+            );
         }
         let cold: Vec<usize> = (0..requests.len()).filter(|&index| results[index].is_none()).collect();
-        if let ([index], true) = (&cold[..], options.alone) {
+        if let ([index], true) = (&cold[..], options.is_only_read) {
             let pinned_max = self.leases.allowance_from_disk();
-            let read = self.collect_cold(&requests[*index], options.whole, pinned_max).await;
-            if let Ok(Found { records: Records::Kept(slices), .. }) = &read {
-                lease.grow(memory_of(slices));
+            let read = self.collect_from_disk(&requests[*index], options.at_least_one, pinned_max).await;
+            if let Ok(CollectedPartition { records: CollectedRecords::Pinned(slices), .. }) = &read {
+                lease.grow(pinned_bytes(slices));
             }
             results[*index] = Some(read);
         } else {
             let (next, results) = (Cell::new(0), RefCell::new(&mut results));
             let worker = async || {
                 while let Some(&index) = cold.get(next.replace(next.get() + 1)) {
-                    let read = self.collect_cold(&requests[index], false, 0).await;
+                    let read = self.collect_from_disk(&requests[index], false, 0).await;
                     results.borrow_mut()[index] = Some(read);
                 }
             };
-            join_all((0..LANES.min(cold.len())).map(|_| worker())).await;
+            join_all((0..CONCURRENT_READS_MAX.min(cold.len())).map(|_| worker())).await;
         }
         results.into_iter().map(|read| read.expect("every partition was read")).collect()
     }
 
     /// Makes an error retriable if another replica may have the records. Consumers stop or reset their
     /// offset on the original.
-    fn consumer_error(&self, request: &ReadWant, error: FetchError) -> FetchError {
+    fn consumer_error(&self, request: &PartitionReadRequest, error: FetchError) -> FetchError {
         match error {
-            FetchError::Fenced(range) if self.expects_repair(request.key, &range) => {
+            FetchError::Quarantined(range) if self.expects_repair(request.key, &range) => {
                 FetchError::Repairing(range)
             }
             FetchError::OutOfRange(bounds)
@@ -125,20 +128,20 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Reads a partition from memory. Returns `None` if the records must be read from disk.
-    async fn collect_hot(
+    async fn collect_from_memory(
         &self,
-        request: &ReadWant,
+        request: &PartitionReadRequest,
         at_least_one: bool,
         allowed: &mut usize,
         lease: &mut LeaseGuard,
-    ) -> Option<Result<Found<R>, FetchError>> {
+    ) -> Option<Result<CollectedPartition<R>, FetchError>> {
         let mut slices = SmallVec::new();
         let (limits, push) = ((request.bytes_max, at_least_one), |slice| slices.push(slice));
         let (bounds, bytes, aborted) =
-            match self.shard.read_hot(request.isolation, request.key, request.from, limits, push) {
+            match self.shard.read_from_memory(request.isolation, request.key, request.from, limits, push) {
                 Err(error) => return Some(Err(self.consumer_error(request, error))),
-                Ok((Hot::Cold(_), _)) => return None,
-                Ok((Hot::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
+                Ok((MemoryRead::NotInMemory(_), _)) => return None,
+                Ok((MemoryRead::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
             };
         // No memory was reserved for copying a batch that exceeds the partition's limit.
         let keep = bytes > request.bytes_max
@@ -147,22 +150,22 @@ impl<R: Runtime> Core<R> {
         let records = if keep {
             *allowed = allowed.saturating_sub(bytes);
             lease.grow(bytes);
-            Records::Kept(slices)
+            CollectedRecords::Pinned(slices)
         } else {
-            Records::Copied(vec![copy(self, &slices).await])
+            CollectedRecords::Copied(vec![copy_slices(self, &slices).await])
         };
-        Some(Ok(Found { bounds, records, aborted }))
+        Some(Ok(CollectedPartition { bounds, records, aborted }))
     }
 
     /// Reads a partition, starting on disk, up to its size limit or the end of the readable log. The records stay in
     /// the read buffers if a single read returned them all and pins at most `pinned_max` bytes, or if the first batch
     /// exceeds the size limit. Otherwise they are copied.
-    async fn collect_cold(
+    async fn collect_from_disk(
         &self,
-        request: &ReadWant,
+        request: &PartitionReadRequest,
         at_least_one: bool,
         pinned_max: usize,
-    ) -> Result<Found<R>, FetchError> {
+    ) -> Result<CollectedPartition<R>, FetchError> {
         let (mut next, mut remaining, mut step) = (request.from, request.bytes_max, STEP_BYTES);
         let mut copies = Vec::new();
         let mut bounds = None;
@@ -199,16 +202,20 @@ impl<R: Runtime> Core<R> {
                 || fetched.bytes == 0
                 || next >= fetched.bounds.end_for(request.isolation);
             let keep =
-                (last && memory_of(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
+                (last && pinned_bytes(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
             if keep && copies.is_empty() {
-                return Ok(Found { bounds, records: Records::Kept(fetched.slices), aborted });
+                return Ok(CollectedPartition {
+                    bounds,
+                    records: CollectedRecords::Pinned(fetched.slices),
+                    aborted,
+                });
             }
-            copies.push(copy(self, &fetched.slices).await);
+            copies.push(copy_slices(self, &fetched.slices).await);
             if last {
                 break;
             }
         }
         let bounds = bounds.expect("at least one read succeeded");
-        Ok(Found { bounds, records: Records::Copied(copies), aborted })
+        Ok(CollectedPartition { bounds, records: CollectedRecords::Copied(copies), aborted })
     }
 }

@@ -8,4 +8,4 @@
 
 pub(crate) mod collect;
 pub(crate) mod read;
-pub(crate) mod want;
+pub(crate) mod types;

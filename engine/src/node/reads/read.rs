@@ -2,43 +2,43 @@
 
 use std::rc::Rc;
 
-use super::collect::{Found, Manner, Records};
-use super::want::{Gave, Read, ReadWant};
+use super::collect::{CollectedPartition, CollectedRecords, FetchReadOptions};
+use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
 use crate::base::CoreId;
 use crate::io::{Chunk, Loan, Runtime, Slice};
 use crate::log::index::AbortedTxn;
 use crate::node::connection::leases::LeaseGuard;
-use crate::node::connection::piece::Piece;
+use crate::node::connection::piece::RecordBytes;
 use crate::node::core::Core;
-use crate::node::mailbox::mail::Mail;
-use crate::shard::{Bounds, FetchError, Glance, Hot, Place};
+use crate::node::mailbox::message::CoreMessage;
+use crate::shard::{FetchError, LogBounds, MemoryRead, PeekPosition, PeekResult};
 
 /// A handle to record bytes in a buffer that another core owns.
-type Lent<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
+type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
 
 /// The result of a read on another core.
-struct Borrowed<R: Runtime> {
+struct RemoteRead<R: Runtime> {
     loan: Option<usize>,
-    slices: Vec<Lent<R>>,
-    reads: Vec<Result<OfPartition, FetchError>>,
+    slices: Vec<LentSlice<R>>,
+    reads: Vec<Result<RemotePartition, FetchError>>,
 }
 
 /// The bounds, records and overlapping aborted transactions of a partition that was read on another core.
-type OfPartition = (Bounds, Brought, Vec<AbortedTxn>);
+type RemotePartition = (LogBounds, RemoteRecords, Vec<AbortedTxn>);
 
 /// The records of a partition that was read on another core.
-enum Brought {
+enum RemoteRecords {
     /// The number of consecutive lent slices that belong to the partition.
     Lent(usize),
     Copied(Vec<Vec<u8>>),
 }
 
 /// The results of a fetch's reads on one core.
-pub struct Answer<R: Runtime> {
+pub struct CoreReadResults<R: Runtime> {
     /// One result for each requested partition, in request order.
-    pub reads: Vec<Result<Gave<R>, FetchError>>,
+    pub reads: Vec<Result<PartitionReadResult<R>, FetchError>>,
     /// The lease for the calling core's log buffers that the results pin.
-    pub log: LeaseGuard,
+    pub lease: LeaseGuard,
 }
 
 impl<R: Runtime> Core<R> {
@@ -46,10 +46,10 @@ impl<R: Runtime> Core<R> {
     pub async fn peek_all(
         self: &Rc<Self>,
         at: CoreId,
-        positions: Vec<Place>,
-    ) -> Vec<Result<Glance, FetchError>> {
+        positions: Vec<PeekPosition>,
+    ) -> Vec<Result<PeekResult, FetchError>> {
         self.call(at, move |core| async move {
-            positions.into_iter().map(|position| core.glance(position)).collect()
+            positions.into_iter().map(|position| core.peek_for_consumer(position)).collect()
         })
         .await
     }
@@ -60,102 +60,116 @@ impl<R: Runtime> Core<R> {
     /// See [`FetchError`].
     pub fn read_hot(
         &self,
-        request: ReadWant,
+        request: PartitionReadRequest,
         at_least_one: bool,
-        pieces: &mut Vec<Piece<R>>,
-    ) -> Result<Option<Read>, FetchError> {
+        pieces: &mut Vec<RecordBytes<R>>,
+    ) -> Result<Option<LocalMemoryRead>, FetchError> {
         let start = pieces.len();
-        let push = |slice| pieces.push(Piece::Own(slice));
+        let push = |slice| pieces.push(RecordBytes::Local(slice));
         let limits = (request.bytes_max, at_least_one);
-        match self.shard.read_hot(request.isolation, request.key, request.from, limits, push)? {
-            (Hot::Served { bounds, bytes, .. }, aborted) => {
-                Ok(Some(Read { bounds, pieces: start..pieces.len(), bytes, aborted }))
+        match self.shard.read_from_memory(request.isolation, request.key, request.from, limits, push)? {
+            (MemoryRead::Served { bounds, bytes, .. }, aborted) => {
+                Ok(Some(LocalMemoryRead { bounds, pieces: start..pieces.len(), bytes, aborted }))
             }
-            (Hot::Cold(_), _) => Ok(None),
+            (MemoryRead::NotInMemory(_), _) => Ok(None),
         }
     }
 
     /// Reads partitions on core `at`, each up to its own limit. Records that are not copied stay in the
     /// log's buffers. Local buffers are charged to the returned lease, and another core's buffers are on
     /// loan until the pieces are dropped.
-    pub async fn read_at(self: &Rc<Self>, at: CoreId, requests: Vec<ReadWant>, options: Manner) -> Answer<R> {
+    pub async fn read_on_core(
+        self: &Rc<Self>,
+        at: CoreId,
+        requests: Vec<PartitionReadRequest>,
+        options: FetchReadOptions,
+    ) -> CoreReadResults<R> {
         let mut lease = self.leases.charge(0);
         let reads = if at == self.id {
-            self.read(&requests, options, &mut lease).await
+            self.read_local_partitions(&requests, options, &mut lease).await
         } else {
-            self.borrow(at, requests, options).await
+            self.read_remote_partitions(at, requests, options).await
         };
-        Answer { reads, log: lease }
+        CoreReadResults { reads, lease }
     }
 
-    async fn read(
+    async fn read_local_partitions(
         &self,
-        requests: &[ReadWant],
-        options: Manner,
+        requests: &[PartitionReadRequest],
+        options: FetchReadOptions,
         lease: &mut LeaseGuard,
-    ) -> Vec<Result<Gave<R>, FetchError>> {
+    ) -> Vec<Result<PartitionReadResult<R>, FetchError>> {
         let pieces = |records| match records {
-            Records::Kept(slices) => slices.into_iter().map(Piece::Own).collect(),
-            Records::Copied(copies) => copied(copies),
+            CollectedRecords::Pinned(slices) => slices.into_iter().map(RecordBytes::Local).collect(),
+            CollectedRecords::Copied(copies) => copied_pieces(copies),
         };
-        let collected = self.collect(requests, options, lease).await.into_iter();
-        let to_result =
-            |Found { bounds, records, aborted }| Gave { bounds, pieces: pieces(records), aborted };
+        let collected = self.collect_partitions(requests, options, lease).await.into_iter();
+        let to_result = |CollectedPartition { bounds, records, aborted }| PartitionReadResult {
+            bounds,
+            pieces: pieces(records),
+            aborted,
+        };
         collected.map(|read| read.map(to_result)).collect()
     }
 
-    async fn borrow(
+    async fn read_remote_partitions(
         self: &Rc<Self>,
         at: CoreId,
-        requests: Vec<ReadWant>,
-        options: Manner,
-    ) -> Vec<Result<Gave<R>, FetchError>> {
-        let borrowed = self.call(at, move |core| async move { core.lend(&requests, options).await }).await;
+        requests: Vec<PartitionReadRequest>,
+        options: FetchReadOptions,
+    ) -> Vec<Result<PartitionReadResult<R>, FetchError>> {
+        let borrowed =
+            self.call(at, move |core| async move { core.read_and_lend(&requests, options).await }).await;
         let loan = borrowed.loan.map(|id| {
             let core = self.clone();
             Rc::new(<R::Loan as Loan<_>>::new(borrowed.slices, move || {
-                core.mailbox.send(at, Mail::Release(id))
+                core.mailbox.send(at, CoreMessage::Release(id))
             }))
         });
         let mut next = 0;
         let mut pieces = |records| match records {
-            Brought::Copied(copies) => copied(copies),
-            Brought::Lent(slices) => {
+            RemoteRecords::Copied(copies) => copied_pieces(copies),
+            RemoteRecords::Lent(slices) => {
                 let range = next..next + slices;
                 next += slices;
                 let piece =
-                    |index| Piece::Lent { loan: loan.clone().expect("lent slices have a loan"), index };
+                    |index| RecordBytes::Lent { loan: loan.clone().expect("lent slices have a loan"), index };
                 range.map(piece).collect()
             }
         };
         let reads = borrowed.reads.into_iter();
-        let mut to_result = |(bounds, records, aborted)| Gave { bounds, pieces: pieces(records), aborted };
+        let mut to_result =
+            |(bounds, records, aborted)| PartitionReadResult { bounds, pieces: pieces(records), aborted };
         reads.map(|read| read.map(&mut to_result)).collect()
     }
 
-    async fn lend(&self, requests: &[ReadWant], options: Manner) -> Borrowed<R> {
+    async fn read_and_lend(
+        &self,
+        requests: &[PartitionReadRequest],
+        options: FetchReadOptions,
+    ) -> RemoteRead<R> {
         let mut lease = self.leases.charge(0);
         let mut pinned: Vec<Slice<Chunk<R>>> = Vec::new();
-        let mut to_remote = |Found { bounds, records, aborted }| match records {
-            Records::Kept(slices) => {
+        let mut to_remote = |CollectedPartition { bounds, records, aborted }| match records {
+            CollectedRecords::Pinned(slices) => {
                 let count = slices.len();
                 pinned.extend(slices);
-                (bounds, Brought::Lent(count), aborted)
+                (bounds, RemoteRecords::Lent(count), aborted)
             }
-            Records::Copied(copies) => (bounds, Brought::Copied(copies), aborted),
+            CollectedRecords::Copied(copies) => (bounds, RemoteRecords::Copied(copies), aborted),
         };
-        let collected = self.collect(requests, options, &mut lease).await.into_iter();
+        let collected = self.collect_partitions(requests, options, &mut lease).await.into_iter();
         let reads = collected.map(|read| read.map(&mut to_remote)).collect();
-        let slices: Vec<Lent<R>> = pinned.iter().map(<R::Loan as Loan<_>>::lend).collect();
+        let slices: Vec<LentSlice<R>> = pinned.iter().map(<R::Loan as Loan<_>>::lend).collect();
         let loan = (!pinned.is_empty()).then(|| {
             self.counters.loans.add(1);
             self.loans.open.borrow_mut().insert((pinned, lease))
         });
-        Borrowed { loan, slices, reads }
+        RemoteRead { loan, slices, reads }
     }
 }
 
-fn copied<R: Runtime>(copies: Vec<Vec<u8>>) -> Vec<Piece<R>> {
+fn copied_pieces<R: Runtime>(copies: Vec<Vec<u8>>) -> Vec<RecordBytes<R>> {
     let non_empty = copies.into_iter().filter(|bytes| !bytes.is_empty());
-    non_empty.map(|bytes| Piece::Copied(Rc::new(bytes))).collect()
+    non_empty.map(|bytes| RecordBytes::Copied(Rc::new(bytes))).collect()
 }

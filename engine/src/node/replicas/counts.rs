@@ -7,14 +7,14 @@ use crate::metadata::Partition;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionCounts {
     /// Partitions with a replica on this core.
-    pub held: u64,
+    pub hosted: u64,
     /// Partitions that this core leads.
     pub led: u64,
     /// Partitions that this core leads and whose ISR is smaller than the replication factor.
     pub under_replicated: u64,
     /// Partitions on this core that have a leader and an ISR below `min.insync.replicas`, capped at the
     /// replication factor.
-    pub below_min_in_sync: u64,
+    pub under_min_isr: u64,
     /// Partitions on this core that have no leader.
     pub leaderless: u64,
     /// Partitions in the whole cluster that have no leader.
@@ -25,24 +25,24 @@ impl PartitionCounts {
     /// Counts a partition that has a replica on this core. `node` is this broker's ID.
     pub(super) fn add(&mut self, partition: &Partition, node: NodeId, min_isr: usize) {
         let (replicas, in_sync) = (partition.replication_factor(), partition.isr.len());
-        self.held += 1;
+        self.hosted += 1;
         let Some(leader) = partition.leader else {
             self.leaderless += 1;
             return;
         };
         self.led += u64::from(leader == node);
         self.under_replicated += u64::from(leader == node && in_sync < replicas);
-        self.below_min_in_sync += u64::from(in_sync < min_isr.min(replicas));
+        self.under_min_isr += u64::from(in_sync < min_isr.min(replicas));
     }
 
     /// Returns the totals after the counts of some topics have changed from `old` to `new`.
-    pub(super) fn exchanged(self, old: PartitionCounts, new: PartitionCounts) -> PartitionCounts {
+    pub(super) fn with_change(self, old: PartitionCounts, new: PartitionCounts) -> PartitionCounts {
         let of = |count: fn(PartitionCounts) -> u64| count(self) + count(new) - count(old);
         PartitionCounts {
-            held: of(|counts| counts.held),
+            hosted: of(|counts| counts.hosted),
             led: of(|counts| counts.led),
             under_replicated: of(|counts| counts.under_replicated),
-            below_min_in_sync: of(|counts| counts.below_min_in_sync),
+            under_min_isr: of(|counts| counts.under_min_isr),
             leaderless: of(|counts| counts.leaderless),
             leaderless_anywhere: of(|counts| counts.leaderless_anywhere),
         }
@@ -77,10 +77,10 @@ mod tests {
             counts.add(&partition(&[1, 2, 3], isr, leader), NodeId(1), 2);
         }
         let expected = PartitionCounts {
-            held: 4,
+            hosted: 4,
             led: 2,
             under_replicated: 1,
-            below_min_in_sync: 1,
+            under_min_isr: 1,
             leaderless: 1,
             leaderless_anywhere: 0,
         };
@@ -91,6 +91,6 @@ mod tests {
     fn a_single_replica_is_never_under_min_isr() {
         let mut counts = PartitionCounts::default();
         counts.add(&partition(&[1], &[1], Some(1)), NodeId(1), 2);
-        assert_eq!(counts, PartitionCounts { held: 1, led: 1, ..PartitionCounts::default() });
+        assert_eq!(counts, PartitionCounts { hosted: 1, led: 1, ..PartitionCounts::default() });
     }
 }

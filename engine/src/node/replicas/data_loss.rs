@@ -10,39 +10,39 @@ use crate::controller::{accept_loss_record, resign_record};
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
-use crate::node::cluster::changed::Cause;
+use crate::node::cluster::change_log::ChangeCause;
 use crate::node::core::Core;
-use crate::replica::{Copy, Manner, MissingRecords, Tombstones};
-use crate::shard::ReplicaEnds;
+use crate::replica::{MissingRecords, ReplicateMode, ReplicatePartition, Tombstones};
+use crate::shard::ReplicaOffsets;
 
 /// A partition, the epoch under which this broker leads it, and what a follower reported.
 pub(super) type ShortLog = (PartitionKey, LeaderEpoch, MissingRecords);
 
 impl<R: Runtime> Core<R> {
     /// On a follower: the offset from which the leader lacks committed records, if `request` would truncate any.
-    pub(super) fn committed_divergence(&self, request: &Copy) -> Option<Offset> {
-        let Copy { key, from, before: previous_epoch, .. } = *request;
-        let (ends, committed) = (self.shard.replica_ends(key)?, self.shard.committed_end(key));
+    pub(super) fn committed_divergence(&self, request: &ReplicatePartition) -> Option<Offset> {
+        let ReplicatePartition { key, from, previous_epoch, .. } = *request;
+        let (ends, committed) = (self.shard.replica_offsets(key)?, self.shard.committed_end(key));
         // An unclean election resets the high watermark to the log start, which may itself be beyond the
         // new leader's log.
         if committed == ends.log_start && self.had_unclean_election(key) {
             return None;
         }
-        if request.manner == Manner::Anew {
+        if request.mode == ReplicateMode::Reset {
             // The logs diverge somewhere below the leader's log start.
             return (from < committed).then_some(Offset::ZERO);
         }
         let is_compacted =
             self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.settings.cleanup.compacts());
         let is_resent = is_resent(request, committed, is_compacted);
-        let to = self.shard.agreed_end(key, previous_epoch, from).min(from);
+        let to = self.shard.follower_truncation_offset(key, previous_epoch, from).min(from);
         (to < committed && !is_resent).then_some(to)
     }
 
     /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed,
     /// because the local high watermark lags behind the acknowledgements.
-    pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaEnds) {
-        let Some(ends) = self.shard.replica_ends(key) else { return };
+    pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaOffsets) {
+        let Some(ends) = self.shard.replica_offsets(key) else { return };
         let unclean_epoch = self.catalog().image().partition(key).and_then(|state| state.unclean_epoch);
         let first = ends.log_end.max(before.log_start);
         if first < before.log_end && Some(before.last_epoch) < unclean_epoch {
@@ -64,7 +64,7 @@ impl<R: Runtime> Core<R> {
             let decide = move |catalog: &Catalog| {
                 logs.iter().filter_map(|log| Some((resolution(catalog, log)?, log.0))).unzip()
             };
-            match self.change_surely(Cause::DataLoss(self.node.id), decide).await {
+            match self.change_metadata_confirmed(ChangeCause::DataLoss(self.node.id), decide).await {
                 Ok(keys) => resolved = keys,
                 Err(error) => {
                     tracing::warn!(%error, "failed to report a leader that lacks committed records")
@@ -75,7 +75,7 @@ impl<R: Runtime> Core<R> {
         let catalog = self.catalog();
         for (key, epoch, missing) in logs {
             if let Some(leader) =
-                self.replicas.led.borrow_mut().get_mut(&key).filter(|leader| leader.epoch() == epoch)
+                self.replicas.leaders.borrow_mut().get_mut(&key).filter(|leader| leader.epoch() == epoch)
             {
                 leader.missing_records_handled();
             }
@@ -121,7 +121,7 @@ impl<R: Runtime> Core<R> {
 ///
 /// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap
 /// with the epoch before it, and a gap at the log start with the epoch after it.
-fn is_resent(request: &Copy, committed: Offset, is_compacted: bool) -> bool {
+fn is_resent(request: &ReplicatePartition, committed: Offset, is_compacted: bool) -> bool {
     // Without gaps the epochs are exact, so the leader has different records unless it has deleted them all.
     if !is_compacted {
         return request.log_start >= committed;
@@ -155,13 +155,13 @@ mod tests {
             (20, 80, Tombstones::Complete, false, false),
             (0, 80, Tombstones::MayBeMissing, false, false),
         ] {
-            let request = Copy {
+            let request = ReplicatePartition {
                 key: PartitionKey::default(),
                 epoch: LeaderEpoch(2),
-                turn: 0,
-                manner: Manner::Cut,
+                attempt: 0,
+                mode: ReplicateMode::Truncate,
                 from: Offset(from),
-                before: LeaderEpoch(-1),
+                previous_epoch: LeaderEpoch(-1),
                 high_watermark: Offset(high_watermark),
                 log_start: Offset::ZERO,
                 tombstones,

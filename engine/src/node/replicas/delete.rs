@@ -10,32 +10,32 @@ use crate::node::core::Core;
 use crate::shard::{DeleteRecords, DeleteRecordsError};
 
 /// How often a deletion checks the progress of the followers.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl<R: Runtime> Core<R> {
     /// Deletes records on the leader and waits up to `timeout` for the ISR to do the same. Each outcome is the new log
     /// start offset, an error, or `None` on timeout. Followers still apply a deletion that timed out.
-    pub(in crate::node) async fn delete_everywhere(
+    pub(in crate::node) async fn delete_records_on_isr(
         self: &Rc<Self>,
         deletions: &[DeleteRecords],
         timeout: Duration,
     ) -> Vec<Option<Result<Offset, DeleteRecordsError>>> {
         let outcomes = self.shard.delete_records(deletions).await;
         let client_outcome = |(deletion, outcome): (&DeleteRecords, Result<_, _>)| {
-            Some(outcome.map_err(|error| self.refusal_to_delete(deletion.key, error)))
+            Some(outcome.map_err(|error| self.client_delete_error(deletion.key, error)))
         };
         let mut outcomes: Vec<_> = deletions.iter().zip(outcomes).map(client_outcome).collect();
         let deadline = self.monotonic().after(timeout);
         for (deletion, outcome) in deletions.iter().zip(&mut outcomes) {
             let Some(Ok(log_start)) = *outcome else { continue };
-            self.replicas.stir_one(deletion.key, self.monotonic());
+            self.replicas.wake_partition(deletion.key, self.monotonic());
             *outcome = loop {
-                match self.has_deleted(deletion.key, log_start) {
+                match self.isr_has_deleted(deletion.key, log_start) {
                     None => break Some(Err(DeleteRecordsError::Moved)),
                     Some(true) if !self.has_elr(deletion.key) => break Some(Ok(log_start)),
                     Some(_) if self.monotonic() >= deadline => break None,
                     Some(true) => self.demote_elr(deletion.key).await,
-                    Some(false) => self.runtime.sleep(LOOK_EVERY).await,
+                    Some(false) => self.runtime.sleep(POLL_INTERVAL).await,
                 }
             };
         }
@@ -51,13 +51,15 @@ impl<R: Runtime> Core<R> {
         let node = self.node.id;
         // The caller retries until its request times out.
         let _ = self
-            .change(move |catalog| (demote_elr_record(catalog.image(), key, node).into_iter().collect(), ()))
+            .change_metadata(move |catalog| {
+                (demote_elr_record(catalog.image(), key, node).into_iter().collect(), ())
+            })
             .await;
-        self.runtime.sleep(LOOK_EVERY).await;
+        self.runtime.sleep(POLL_INTERVAL).await;
     }
 
     /// Whether the whole ISR has deleted the records below `log_start`, or `None` if this broker is not the leader.
-    fn has_deleted(&self, key: PartitionKey, log_start: Offset) -> Option<bool> {
+    fn isr_has_deleted(&self, key: PartitionKey, log_start: Offset) -> Option<bool> {
         let catalog = self.catalog();
         // This broker no longer tracks the followers if the leadership has moved.
         let state = catalog.image().partition(key).filter(|state| state.leader == Some(self.node.id))?;

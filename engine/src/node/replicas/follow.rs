@@ -4,110 +4,126 @@ use std::collections::hash_map::Entry;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use super::state::{Answer, Inbox, Place, Start};
+use super::state::{FollowerInbox, LeaderOffsets, PeerCore, PendingReplicateResponse};
 use crate::base::{Bug, LeaderEpoch, PartitionKey, planted};
 use crate::io::Runtime;
 use crate::node::core::Core;
 use crate::partition::Role;
 use crate::record::{BatchHeader, crc_matches};
-use crate::replica::{Copied, Copies, Copy, Manner, Told, What};
-use crate::shard::{CopyError, CutError, Purpose, Ticket};
+use crate::replica::{
+    ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest, ReplicateResponse,
+    ReplicateResult,
+};
+use crate::shard::{AppendPurpose, SegmentCopyError, Ticket, TruncateError};
 
 impl<R: Runtime> Core<R> {
     /// Queues a replication request from a leader's core. Each partition's entries are applied in arrival order.
-    pub(in crate::node) fn receive_copies(self: &Rc<Self>, peer: Place, request: Copies) {
+    pub(in crate::node) fn handle_replicate_request(
+        self: &Rc<Self>,
+        peer: PeerCore,
+        request: ReplicateRequest,
+    ) {
         let known = self.replicas.inboxes.borrow().get(&peer).cloned();
         let inbox = known.unwrap_or_else(|| {
-            let inbox = Rc::new(Inbox::default());
+            let inbox = Rc::new(FollowerInbox::default());
             self.replicas.inboxes.borrow_mut().insert(peer, inbox.clone());
-            self.connect(peer);
-            self.runtime.spawn(self.clone().take_copies(peer, inbox.clone()));
-            self.runtime.spawn(self.clone().take_aside(peer, inbox.clone()));
+            self.connect_to_peer(peer);
+            self.runtime.spawn(self.clone().run_follower_inbox(peer, inbox.clone()));
+            self.runtime.spawn(self.clone().run_deferred_replication(peer, inbox.clone()));
             inbox
         });
         inbox.waiting.borrow_mut().push_back(request);
         inbox.changed.notify();
     }
 
-    async fn take_copies(self: Rc<Self>, peer: Place, inbox: Rc<Inbox>) {
+    async fn run_follower_inbox(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
         loop {
             let changed = inbox.changed.wait();
             let next = inbox.waiting.borrow_mut().pop_front();
-            let Some(Copies { number: request_id, copies: partitions }) = next else {
+            let Some(ReplicateRequest { request_id, partitions }) = next else {
                 changed.await;
                 continue;
             };
-            let response = Copied { number: request_id, told: Vec::with_capacity(partitions.len()) };
+            let response = ReplicateResponse { request_id, partitions: Vec::with_capacity(partitions.len()) };
             let (mut pending, mut deferred) =
-                (Answer { copied: response, last: None, starts: Vec::new() }, Vec::new());
+                (PendingReplicateResponse { response, ticket: None, leader_offsets: Vec::new() }, Vec::new());
             for request in partitions {
-                let is_closed =
-                    matches!(request.manner, Manner::Closed(_)) || self.shard.is_copying(request.key);
-                if is_closed || inbox.keys_aside.borrow().contains_key(&request.key) {
-                    *inbox.keys_aside.borrow_mut().entry(request.key).or_default() += 1;
+                let is_closed = matches!(request.mode, ReplicateMode::ClosedSegment(_))
+                    || self.shard.is_copying(request.key);
+                if is_closed || inbox.deferred_counts.borrow().contains_key(&request.key) {
+                    *inbox.deferred_counts.borrow_mut().entry(request.key).or_default() += 1;
                     deferred.push(request);
                 } else {
-                    self.take_for(peer, &mut pending, &request).await;
+                    self.apply_replicate_entry(peer, &mut pending, &request).await;
                 }
             }
             if deferred.is_empty() {
                 // The next request is applied while this response waits for its flush.
-                self.answer_copies(peer, pending);
+                self.respond_when_durable(peer, pending);
             } else {
-                inbox.aside.borrow_mut().push_back((pending, deferred));
-                inbox.put_aside.notify();
+                inbox.deferred.borrow_mut().push_back((pending, deferred));
+                inbox.deferred_added.notify();
             }
         }
     }
 
-    async fn take_aside(self: Rc<Self>, peer: Place, inbox: Rc<Inbox>) {
+    async fn run_deferred_replication(self: Rc<Self>, peer: PeerCore, inbox: Rc<FollowerInbox>) {
         loop {
-            let changed = inbox.put_aside.wait();
-            let next = inbox.aside.borrow_mut().pop_front();
+            let changed = inbox.deferred_added.wait();
+            let next = inbox.deferred.borrow_mut().pop_front();
             let Some((mut pending, partitions)) = next else {
                 changed.await;
                 continue;
             };
             for request in partitions {
-                self.take_for(peer, &mut pending, &request).await;
-                if let Entry::Occupied(mut left) = inbox.keys_aside.borrow_mut().entry(request.key) {
+                self.apply_replicate_entry(peer, &mut pending, &request).await;
+                if let Entry::Occupied(mut left) = inbox.deferred_counts.borrow_mut().entry(request.key) {
                     *left.get_mut() -= 1;
                     if *left.get() == 0 {
                         left.remove();
                     }
                 }
             }
-            self.answer_copies(peer, pending);
+            self.respond_when_durable(peer, pending);
         }
     }
 
     /// Applies one partition entry of a request and adds its result to the pending response.
-    async fn take_for(self: &Rc<Self>, peer: Place, pending: &mut Answer, request: &Copy) {
+    async fn apply_replicate_entry(
+        self: &Rc<Self>,
+        peer: PeerCore,
+        pending: &mut PendingReplicateResponse,
+        request: &ReplicatePartition,
+    ) {
         let work = self.begin_work();
-        let (result, ticket) = self.take_copy(peer, request).await;
-        let Copy { key, turn: attempt, log_start, high_watermark, .. } = *request;
-        pending.last = pending.last.max(ticket);
-        pending.copied.told.push(Told { key, turn: attempt, what: result });
+        let (result, ticket) = self.append_from_leader(peer, request).await;
+        let ReplicatePartition { key, attempt, log_start, high_watermark, .. } = *request;
+        pending.ticket = pending.ticket.max(ticket);
+        pending.response.partitions.push(ReplicatePartitionResponse { key, attempt, result });
         // The high watermark and log start offset cannot pass the durable end, so they are applied after the flush.
         let lags = self
             .shard
-            .replica_ends(key)
+            .replica_offsets(key)
             .is_some_and(|ends| ends.log_start < log_start || ends.high_watermark < high_watermark);
-        if lags && let What::Taken(_) = result {
-            pending.starts.push(Start { key, log_start, high_watermark });
+        if lags && let ReplicateResult::Appended(_) = result {
+            pending.leader_offsets.push(LeaderOffsets { key, log_start, high_watermark });
         }
-        self.fair(work).await;
+        self.end_work(work).await;
     }
 
     /// Validates one partition entry, truncates if required and appends its batches. Returns the result for the leader
     /// and the ticket that must be durable before the result is sent.
-    async fn take_copy(self: &Rc<Self>, peer: Place, request: &Copy) -> (What, Option<Ticket>) {
-        const REFUSED: (What, Option<Ticket>) = (What::Refused, None);
-        let Copy { key, epoch, from, .. } = *request;
+    async fn append_from_leader(
+        self: &Rc<Self>,
+        peer: PeerCore,
+        request: &ReplicatePartition,
+    ) -> (ReplicateResult, Option<Ticket>) {
+        const REFUSED: (ReplicateResult, Option<Ticket>) = (ReplicateResult::Refused, None);
+        let ReplicatePartition { key, epoch, from, .. } = *request;
         if self.node.is_diverged.load(Ordering::Relaxed) {
             return REFUSED;
         }
-        if self.shard.leader_epoch(key) < Some(epoch) && !self.is_told_of(key, epoch).await {
+        if self.shard.leader_epoch(key) < Some(epoch) && !self.wait_for_leader_epoch(key, epoch).await {
             return REFUSED;
         }
         match self.shard.leader_epoch(key) {
@@ -115,15 +131,15 @@ impl<R: Runtime> Core<R> {
             Some(newest) if epoch < newest && !planted(Bug::FollowOlderLeader) => return REFUSED,
             // The request arrived before the metadata that announces the new leader.
             Some(newest) if epoch > newest => self.step_down(key, epoch),
-            Some(_) if self.replicas.led.borrow().contains_key(&key) => return REFUSED,
+            Some(_) if self.replicas.leaders.borrow().contains_key(&key) => return REFUSED,
             Some(_) => {}
             None => return REFUSED,
         }
         if self.replicas.repairs.borrow().refuses_replication(key, epoch) {
             return REFUSED;
         }
-        let closed = match request.manner {
-            Manner::Closed(until) if self.shard.may_copy_closed(key) => Some(until),
+        let closed = match request.mode {
+            ReplicateMode::ClosedSegment(until) if self.shard.may_copy_closed(key) => Some(until),
             _ => None,
         };
         // A partly received segment is not part of the log yet, so the request continues that segment instead.
@@ -139,33 +155,33 @@ impl<R: Runtime> Core<R> {
         if self.awaits_leader_check(request) {
             return REFUSED;
         }
-        if matches!(request.manner, Manner::Cut | Manner::Anew) {
+        if matches!(request.mode, ReplicateMode::Truncate | ReplicateMode::Reset) {
             if !self.is_registered_leader(peer, key) && !planted(Bug::FollowOlderLeader) {
                 return REFUSED;
             }
             if let Some(offset) = self.committed_divergence(request) {
-                return (What::Ahead(offset), None);
+                return (ReplicateResult::Ahead(offset), None);
             }
-            let Some(before) = self.shard.replica_ends(key) else { return REFUSED };
-            if let Err(error) = Box::pin(self.make_fit(request)).await {
+            let Some(before) = self.shard.replica_offsets(key) else { return REFUSED };
+            if let Err(error) = Box::pin(self.align_with_leader(request)).await {
                 tracing::warn!(partition = %key, from = from.0, %error, "failed to truncate the follower's log to match the leader; the leader will retry");
                 return REFUSED;
             }
             self.log_truncated_commits(key, before);
         }
         // After a file failure, refuse probes too. Otherwise this replica would rejoin the ISR until the next append.
-        let Some(ends) = self.shard.replica_ends(key).filter(|_| !self.shard.has_failed_file(key)) else {
+        let Some(ends) = self.shard.replica_offsets(key).filter(|_| !self.shard.has_failed_file(key)) else {
             return REFUSED;
         };
         // The leader does not know the epochs of records below its log start offset.
         let is_compared =
             ends.log_start < ends.log_end && from > request.log_start && !planted(Bug::CompareEndsAlone);
-        let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == request.before);
-        if !(is_same || continues_segment) || self.shard.is_fenced(key) {
-            return (What::Parted(ends.last_epoch, ends.log_end), None);
+        let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == request.previous_epoch);
+        if !(is_same || continues_segment) || self.shard.is_quarantined(key) {
+            return (ReplicateResult::Diverged(ends.last_epoch, ends.log_end), None);
         }
         let is_internal = self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
-        let purpose = if is_internal { Purpose::Commit } else { Purpose::Produce };
+        let purpose = if is_internal { AppendPurpose::Commit } else { AppendPurpose::Produce };
         if let Err(response) = self.prepare_append(request, &ends).await {
             return (response, None);
         }
@@ -184,9 +200,13 @@ impl<R: Runtime> Core<R> {
                     .await
                     .map(|end| (None, end)),
                 None => {
-                    match self.shard.copy_batch(|| self.now(), (key, epoch, from), purpose, batch).await {
+                    match self
+                        .shard
+                        .append_replicated_batch(|| self.now(), (key, epoch, from), purpose, batch)
+                        .await
+                    {
                         Ok(appended) => Ok((Some(appended.ticket), appended.end)),
-                        Err(error) => Err(CopyError::Refused(error)),
+                        Err(error) => Err(SegmentCopyError::Refused(error)),
                     }
                 }
             };
@@ -200,45 +220,57 @@ impl<R: Runtime> Core<R> {
             rest = after;
         }
         self.shard.raise_high_watermark(key, request.high_watermark);
-        self.replicas.note_behind(key, request.high_watermark, end);
+        self.replicas.record_lag(key, request.high_watermark, end);
         match last {
-            _ if closed.is_some() && rest.is_empty() => (What::Taken(end), None),
+            _ if closed.is_some() && rest.is_empty() => (ReplicateResult::Appended(end), None),
             None if !request.records.is_empty() => REFUSED,
             // The response to a probe covers all earlier appends, so it must wait until they are durable.
-            None if ends.durable < end => (What::Taken(end), Some(self.shard.last_ticket())),
-            last => (What::Taken(end), last),
+            None if ends.durable < end => (ReplicateResult::Appended(end), Some(self.shard.last_ticket())),
+            last => (ReplicateResult::Appended(end), last),
         }
     }
 
     /// Whether the local metadata names the sending process as the leader. The epoch alone does not
     /// prove that: a quorum that was rolled back reuses epochs, and its leaders may connect before this
     /// broker has noticed the divergence.
-    fn is_registered_leader(&self, sender: Place, key: PartitionKey) -> bool {
+    fn is_registered_leader(&self, sender: PeerCore, key: PartitionKey) -> bool {
         let catalog = self.catalog();
         catalog.image().partition(key).is_some_and(|state| state.leader == Some(sender.0))
-            && catalog.image().incarnation(sender.0) == self.peers.guest_incarnation(sender)
+            && catalog.image().incarnation(sender.0) == self.peers.incoming_incarnation(sender)
     }
 
     /// Truncates or resets the local log as the request's mode demands.
-    async fn make_fit(&self, request: &Copy) -> Result<(), CutError> {
-        let Copy { key, epoch, before: previous_epoch, .. } = *request;
-        let Some(ends) = self.shard.replica_ends(key) else { return Ok(()) };
-        let to = match request.manner {
-            Manner::Cut => self.shard.agreed_end(key, previous_epoch, request.from),
+    async fn align_with_leader(&self, request: &ReplicatePartition) -> Result<(), TruncateError> {
+        let ReplicatePartition { key, epoch, previous_epoch, .. } = *request;
+        let Some(ends) = self.shard.replica_offsets(key) else { return Ok(()) };
+        let to = match request.mode {
+            ReplicateMode::Truncate => {
+                self.shard.follower_truncation_offset(key, previous_epoch, request.from)
+            }
             _ => request.from,
         };
-        match request.manner {
-            Manner::Cut | Manner::Anew if to == ends.log_end && self.shard.is_fenced(key) => {
-                self.shard.cut(key, to, epoch).await
+        match request.mode {
+            ReplicateMode::Truncate | ReplicateMode::Reset
+                if to == ends.log_end && self.shard.is_quarantined(key) =>
+            {
+                self.shard.truncate(key, to, epoch).await
             }
-            Manner::Cut if planted(Bug::NeverCut) => Ok(()),
+            ReplicateMode::Truncate if planted(Bug::NeverCut) => Ok(()),
             // After an unclean election, the leader's log may end before the local log starts.
-            Manner::Cut | Manner::Anew if request.from < ends.log_start && self.had_unclean_election(key) => {
-                self.shard.begin_at(key, request.log_start.min(request.from), epoch).await
+            ReplicateMode::Truncate | ReplicateMode::Reset
+                if request.from < ends.log_start && self.had_unclean_election(key) =>
+            {
+                self.shard.truncate_fully_and_start_at(key, request.log_start.min(request.from), epoch).await
             }
-            Manner::Cut if to < ends.log_end => self.shard.cut_near(key, to, epoch).await,
-            Manner::Anew if ends.log_end > to => self.shard.cut(key, ends.log_start, epoch).await,
-            Manner::Anew if ends.log_end < to => self.shard.begin_at(key, to, epoch).await,
+            ReplicateMode::Truncate if to < ends.log_end => {
+                self.shard.truncate_to_batch_boundary(key, to, epoch).await
+            }
+            ReplicateMode::Reset if ends.log_end > to => {
+                self.shard.truncate(key, ends.log_start, epoch).await
+            }
+            ReplicateMode::Reset if ends.log_end < to => {
+                self.shard.truncate_fully_and_start_at(key, to, epoch).await
+            }
             _ => Ok(()),
         }
     }
@@ -248,7 +280,7 @@ impl<R: Runtime> Core<R> {
     }
 
     fn step_down(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
-        self.shard.set_role(key, Role::Follows, epoch);
-        self.lose_role(key);
+        self.shard.set_role(key, Role::Follower, epoch);
+        self.stop_leading(key);
     }
 }

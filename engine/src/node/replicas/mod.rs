@@ -21,16 +21,16 @@
 //! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `shard/replicate`
 //! explains why that is safe.
 
-mod answer;
 pub(crate) mod counts;
 mod data_loss;
 pub(crate) mod delete;
-mod doubt;
 pub(crate) mod follow;
-pub(crate) mod mend;
 mod quarantine;
 mod rebuild;
+pub(crate) mod repair;
+mod respond;
 pub(crate) mod role;
+mod stale_leader;
 pub(crate) mod state;
+mod status;
 pub(crate) mod stream;
-mod survey;

@@ -22,7 +22,7 @@ impl<R: Runtime> Core<R> {
                 self.resume_if_elected(key).await;
             }
             self.runtime.sleep(POLL_INTERVAL).await;
-            keys.retain(|&key| self.shard.is_fenced(key));
+            keys.retain(|&key| self.shard.is_quarantined(key));
         }
     }
 
@@ -35,7 +35,7 @@ impl<R: Runtime> Core<R> {
             tracing::error!(
                 topic = catalog.topic_by_id(key.topic).map_or("", |entry| &entry.topic.name),
                 partition = key.index,
-                log_end = self.shard.replica_ends(key).map(|ends| ends.log_end.0),
+                log_end = self.shard.replica_offsets(key).map(|ends| ends.log_end.0),
                 "partition is offline: its only complete copy may have lost records. Its files are kept. To accept the loss \
                  of all records from log_end on, back up the data directory and run `ringlog partition elect --unclean` for it"
             );
@@ -49,19 +49,20 @@ impl<R: Runtime> Core<R> {
         };
         // A sole replica left the ISR when it registered, so only an unclean election can have brought it back.
         let is_accepted = state.replicas.len() == 1 || state.unclean_epoch == Some(state.leader_epoch);
-        let Some(ends) = self.shard.replica_ends(key).filter(|_| is_accepted && self.shard.is_fenced(key))
+        let Some(ends) =
+            self.shard.replica_offsets(key).filter(|_| is_accepted && self.shard.is_quarantined(key))
         else {
             return;
         };
-        if let Err(error) = self.shard.cut(key, ends.log_end, state.leader_epoch).await
+        if let Err(error) = self.shard.truncate(key, ends.log_end, state.leader_epoch).await
             && let Some(suppressed) = self.log_limiter.admit(self.monotonic())
         {
             tracing::warn!(suppressed, partition = %key, %error, "failed to resume a quarantined partition; retrying");
         }
         let catalog = self.catalog();
         if let Some(entry) = catalog.topic_by_id(key.topic) {
-            self.take_role(catalog.image(), entry, key);
-            self.host_coordinators();
+            self.apply_replica_role(catalog.image(), entry, key);
+            self.reconcile_coordinators();
         }
     }
 }

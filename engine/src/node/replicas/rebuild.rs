@@ -13,20 +13,21 @@
 
 use std::rc::Rc;
 
-use super::state::Place;
+use super::state::PeerCore;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::controller::ReplicaRebuild;
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
-use crate::node::cluster::changed::Cause;
-use crate::node::cluster::word::Word;
+use crate::node::cluster::change_log::ChangeCause;
+use crate::node::cluster::rpc_message::RpcMessage;
 use crate::node::core::Core;
-use crate::peer::Protocols;
+use crate::peer::ProtocolVersions;
 use crate::replica::{
-    Continuity, Copy, LogCondition, Manner, Tombstones, VerifyLogRequest, VerifyLogResponse, What,
+    Continuity, LogCondition, ReplicateMode, ReplicatePartition, ReplicateResult, Tombstones,
+    VerifyLogRequest, VerifyLogResponse,
 };
-use crate::shard::{FetchError, ReplicaEnds};
+use crate::shard::{FetchError, ReplicaOffsets};
 
 /// Why a replica is rebuilt.
 #[derive(Clone, Copy)]
@@ -39,10 +40,10 @@ impl<R: Runtime> Core<R> {
     /// Prepares the log for a request's batches. The error is the response to the leader if they must not be appended.
     pub(super) async fn prepare_append(
         self: &Rc<Self>,
-        request: &Copy,
-        ends: &ReplicaEnds,
-    ) -> Result<(), What> {
-        let Copy { key, epoch, .. } = *request;
+        request: &ReplicatePartition,
+        ends: &ReplicaOffsets,
+    ) -> Result<(), ReplicateResult> {
+        let ReplicatePartition { key, epoch, .. } = *request;
         let is_empty = ends.log_start == ends.log_end;
         if is_empty {
             self.shard.note_empty_follower(key, epoch);
@@ -53,7 +54,7 @@ impl<R: Runtime> Core<R> {
                 // Boxed because it is rare, and its state would be copied for every message.
                 if let Err(error) = Box::pin(self.shard.reset_log(key, base, epoch)).await {
                     tracing::warn!(partition = %key, %error, "failed to restart a log at its leader's first batch; the leader will retry");
-                    return Err(What::Refused);
+                    return Err(ReplicateResult::Refused);
                 }
                 self.shard.note_empty_follower(key, epoch);
                 Ok(())
@@ -66,29 +67,30 @@ impl<R: Runtime> Core<R> {
                         RebuildCause::Stale { leader_log_start: request.log_start },
                     );
                 }
-                Err(What::Refused)
+                Err(ReplicateResult::Refused)
             }
         }
     }
 
     /// Whether to refuse a probe until the leader's log is verified: it would truncate committed records of a compacted
     /// log, or a check is pending. Refusing such probes makes the leader back off instead of resending batches.
-    pub(super) fn awaits_leader_check(&self, request: &Copy) -> bool {
-        let Copy { key, epoch, before: previous_epoch, from, .. } = *request;
+    pub(super) fn awaits_leader_check(&self, request: &ReplicatePartition) -> bool {
+        let ReplicatePartition { key, epoch, previous_epoch, from, .. } = *request;
         if !request.records.is_empty() {
             return false;
         }
-        let truncates_committed = request.manner == Manner::Cut
+        let truncates_committed = request.mode == ReplicateMode::Truncate
             && request.tombstones != Tombstones::Complete
-            && self.shard.agreed_end(key, previous_epoch, from) < self.shard.committed_end(key)
+            && self.shard.follower_truncation_offset(key, previous_epoch, from)
+                < self.shard.committed_end(key)
             && self.committed_divergence(request).is_none();
         let is_pending = self.replicas.repairs.borrow().awaits_leader(key, epoch);
         (truncates_committed || is_pending) && !self.ensure_leader_intact(request)
     }
 
     /// Whether the leader has read its whole log and found it intact. If not, asks it to.
-    fn ensure_leader_intact(&self, request: &Copy) -> bool {
-        let Copy { key, epoch, log_start, .. } = *request;
+    fn ensure_leader_intact(&self, request: &ReplicatePartition) -> bool {
+        let ReplicatePartition { key, epoch, log_start, .. } = *request;
         if self.replicas.repairs.borrow_mut().take_verification(key, epoch) {
             return true;
         }
@@ -111,7 +113,7 @@ impl<R: Runtime> Core<R> {
 
     /// Asks the peers that could be the source of a rebuild to check their logs. A leader asks all of them, because it
     /// also needs to know whether any replica has the range.
-    pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[Place]) {
+    pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[PeerCore]) {
         let catalog = self.catalog();
         let Some(state) = catalog.image().partition(key) else {
             return;
@@ -127,36 +129,40 @@ impl<R: Runtime> Core<R> {
 
     fn request_verification(
         &self,
-        peer: Place,
+        peer: PeerCore,
         key: PartitionKey,
         epoch: LeaderEpoch,
         corrupt_offset: Offset,
     ) {
         let high_watermark = self.shard.committed_end(key);
         let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark };
-        self.send_verification_message(peer, &Word::VerifyLog(request));
+        self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
     }
 
     /// A lost message only delays the rebuild, because the request is repeated.
-    fn send_verification_message(&self, peer: Place, message: &Word) {
-        self.connect(peer);
-        if self.peers.protocol_to(peer) >= Protocols::REPLICA_RECOVERY {
+    fn send_verification_message(&self, peer: PeerCore, message: &RpcMessage) {
+        self.connect_to_peer(peer);
+        if self.peers.protocol_to(peer) >= ProtocolVersions::REPLICA_RECOVERY {
             let _ = self.peers.send_to(peer, message.encode());
         }
     }
 
     /// Checks the local replica for a peer that needs a rebuild.
-    pub(in crate::node) async fn handle_verify_log(self: Rc<Self>, peer: Place, request: VerifyLogRequest) {
+    pub(in crate::node) async fn handle_verify_log(
+        self: Rc<Self>,
+        peer: PeerCore,
+        request: VerifyLogRequest,
+    ) {
         if !self.replicas.repairs.borrow_mut().begin_verification(request.key, peer.0) {
             return;
         }
-        self.connect(peer);
+        self.connect_to_peer(peer);
         let condition = self.log_condition(&request).await;
         self.replicas.repairs.borrow_mut().end_verification(request.key, peer.0);
         if let Some(condition) = condition {
             self.send_verification_message(
                 peer,
-                &Word::LogVerified(VerifyLogResponse { request, condition }),
+                &RpcMessage::LogVerified(VerifyLogResponse { request, condition }),
             );
         }
     }
@@ -165,7 +171,7 @@ impl<R: Runtime> Core<R> {
     async fn log_condition(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
         let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark } = *request;
         let is_in_sync = self.catalog().image().partition(key)?.isr.contains(&self.node.id);
-        let ends = self.shard.replica_ends(key)?;
+        let ends = self.shard.replica_offsets(key)?;
         if is_in_sync && ends.durable >= high_watermark && self.shard.verify_log(key, epoch).await.ok()? {
             return Some(LogCondition::Intact);
         }
@@ -173,9 +179,9 @@ impl<R: Runtime> Core<R> {
         if from >= ends.durable {
             return Some(LogCondition::LacksRange);
         }
-        match self.shard.read_copy(key, from, 0).await {
+        match self.shard.read_for_replica(key, from, 0).await {
             Ok(_) => Some(LogCondition::HasRange),
-            Err(FetchError::Fenced(_)) => Some(LogCondition::LacksRange),
+            Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
             Err(_) => None,
         }
     }
@@ -229,11 +235,12 @@ impl<R: Runtime> Core<R> {
                 (leader_log_start, "it may have missed tombstones or transaction markers")
             }
             RebuildCause::Corrupt(rebuild) => {
-                let has_left = self.change_surely(Cause::Corrupt(rebuild.corrupt), move |catalog| {
-                    let record = rebuild_record(catalog, &rebuild);
-                    let leaves = record.is_some();
-                    (record.into_iter().collect(), leaves)
-                });
+                let has_left =
+                    self.change_metadata_confirmed(ChangeCause::Corrupt(rebuild.corrupt), move |catalog| {
+                        let record = rebuild_record(catalog, &rebuild);
+                        let leaves = record.is_some();
+                        (record.into_iter().collect(), leaves)
+                    });
                 if !has_left.await.map_err(|error| error.to_string())? {
                     return Ok(());
                 }

@@ -8,34 +8,34 @@ use crate::controller::{IsrChange, isr_records};
 use crate::io::Runtime;
 use crate::metadata::Image;
 use crate::node::catalog::TopicEntry;
-use crate::node::cluster::changed::Cause;
+use crate::node::cluster::change_log::ChangeCause;
 use crate::node::core::Core;
-use crate::node::purgatory::produce::Lack;
+use crate::node::purgatory::produce::AckError;
 use crate::partition::Role;
-use crate::replica::Led;
+use crate::replica::LeaderState;
 
 /// How often a leader checks the progress of its followers.
-const TEND_EVERY: Duration = Duration::from_millis(50);
+const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of partitions checked before yielding to other tasks.
-const TENDED_AT_ONCE: usize = 256;
+const PARTITIONS_PER_YIELD: usize = 256;
 
 impl<R: Runtime> Core<R> {
     /// At startup, makes every replicated partition a follower whose records are hidden from consumers. If this broker
     /// becomes the leader, it restores the previous high watermark and advances it once the followers have responded.
-    pub(in crate::node) fn begin_roles(self: &Rc<Self>) {
+    pub(in crate::node) fn init_replica_roles(self: &Rc<Self>) {
         let catalog = self.catalog();
         let has_peers = self.node.has_peers(catalog.image());
         for entry in catalog.topics() {
             for key in self.own_partitions(entry) {
                 let state = &entry.topic.partitions[key.index as usize];
-                if state.replicas.len() > 1 || has_peers && self.shard.is_fenced(key) {
+                if state.replicas.len() > 1 || has_peers && self.shard.is_quarantined(key) {
                     if !planted(Bug::ShowAllAfterRestart) {
-                        self.shard.hide(key);
+                        self.shard.reset_high_watermark(key);
                     }
-                    self.shard.set_role(key, Role::Follows, state.leader_epoch);
+                    self.shard.set_role(key, Role::Follower, state.leader_epoch);
                     if let Some(unclean) = state.unclean_epoch {
-                        self.shard.forget_shown(key, unclean);
+                        self.shard.discard_stored_high_watermark(key, unclean);
                     }
                 }
             }
@@ -49,84 +49,93 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Makes the local replica the leader or a follower, as the metadata specifies.
-    pub(in crate::node) fn take_role(self: &Rc<Self>, image: &Image, entry: &TopicEntry, key: PartitionKey) {
+    pub(in crate::node) fn apply_replica_role(
+        self: &Rc<Self>,
+        image: &Image,
+        entry: &TopicEntry,
+        key: PartitionKey,
+    ) {
         let state = &entry.topic.partitions[key.index as usize];
         let epoch = state.leader_epoch;
         if let Some(unclean) = state.unclean_epoch {
-            self.shard.forget_shown(key, unclean);
+            self.shard.discard_stored_high_watermark(key, unclean);
         }
         if state.replicas.len() == 1 {
-            self.replicas.led.borrow_mut().remove(&key);
-            let is_offline = self.shard.is_fenced(key) && self.shard.follows(key, epoch);
-            return self.shard.set_role(key, if is_offline { Role::Follows } else { Role::Alone }, epoch);
+            self.replicas.leaders.borrow_mut().remove(&key);
+            let is_offline = self.shard.is_quarantined(key) && self.shard.follows(key, epoch);
+            return self.shard.set_role(
+                key,
+                if is_offline { Role::Follower } else { Role::SoleReplica },
+                epoch,
+            );
         }
         if !self.node.leads(state) || !self.is_registered(image) {
             if state.unclean_epoch > self.shard.leader_epoch(key) && !planted(Bug::KeepShown) {
                 // An unclean election may have lost committed records, so the old high watermark must
                 // not block truncation.
-                self.shard.hide(key);
+                self.shard.reset_high_watermark(key);
             }
-            self.shard.set_role(key, Role::Follows, epoch);
-            return self.lose_role(key);
+            self.shard.set_role(key, Role::Follower, epoch);
+            return self.stop_leading(key);
         }
-        self.shard.set_role(key, Role::Leads, epoch);
+        self.shard.set_role(key, Role::Leader, epoch);
         if self.shard.leader_epoch(key) != Some(epoch) {
             // A newer leader has already contacted this replica, so the metadata is stale.
             return;
         }
-        let Some(ends) = self.shard.replica_ends(key) else { return };
+        let Some(ends) = self.shard.replica_offsets(key) else { return };
         let now = self.monotonic();
         let others = state.replicas.iter().copied().filter(|&node| node != self.node.id);
         let followers = others.map(|node| (node, image.core_on(node, state)));
         {
-            let mut leaders = self.replicas.led.borrow_mut();
+            let mut leaders = self.replicas.leaders.borrow_mut();
             if leaders.get(&key).is_none_or(|leader| leader.epoch() != epoch) {
                 if planted(Bug::ShowAllAsLeader) {
                     self.shard.raise_high_watermark(key, ends.durable);
                 }
                 let followers = followers.clone();
                 let known = (ends.durable, ends.high_watermark);
-                let mut leader = Led::new((self.node.id, epoch), followers, known, ends.log_end, now);
+                let mut leader = LeaderState::new((self.node.id, epoch), followers, known, ends.log_end, now);
                 if state.unclean_epoch == Some(epoch) {
-                    leader.salvage();
+                    leader.mark_unclean_election();
                 }
                 leaders.insert(key, leader);
             }
             let leader = leaders.get_mut(&key).expect("the leader state exists or was just inserted");
-            self.replicas.stir(key, leader, || now);
-            leader.assign(followers, now);
+            self.replicas.wake(key, leader, || now);
+            leader.set_followers(followers, now);
             leader.set_incarnations(|node| image.incarnation(node));
             leader.set_has_elr(state.holds_high_watermark());
             let min_isr = usize::from(entry.settings.min_insync_replicas).min(state.replication_factor());
-            leader.commit(&state.isr, min_isr, now);
+            leader.set_isr(&state.isr, min_isr, now);
         }
-        if self.replicas.has_too_few(key) {
-            self.give_up_on(key, Lack::Replicas);
+        if self.replicas.is_under_min_isr(key) {
+            self.fail_delayed_produces(key, AckError::NotEnoughReplicas);
         }
-        self.spread(key);
+        self.drive_replication(key);
     }
 
     /// Drops the leader state and fails waiting produce requests when this broker stops leading or hosting a partition.
-    pub(in crate::node) fn lose_role(&self, key: PartitionKey) {
-        self.replicas.led.borrow_mut().remove(&key);
-        self.give_up_on(key, Lack::Leader);
+    pub(in crate::node) fn stop_leading(&self, key: PartitionKey) {
+        self.replicas.leaders.borrow_mut().remove(&key);
+        self.fail_delayed_produces(key, AckError::NotLeader);
     }
 
     /// Schedules requests to the followers of a partition and advances its high watermark. Called on the leader
     /// whenever the log grows or a follower's state changes.
-    pub(in crate::node) fn spread(self: &Rc<Self>, key: PartitionKey) {
-        let Some(ends) = self.shard.replica_ends(key) else { return };
+    pub(in crate::node) fn drive_replication(self: &Rc<Self>, key: PartitionKey) {
+        let Some(ends) = self.shard.replica_offsets(key) else { return };
         let (ready, advanced) = {
-            let mut leaders = self.replicas.led.borrow_mut();
+            let mut leaders = self.replicas.leaders.borrow_mut();
             let Some(leader) = leaders.get_mut(&key) else { return };
-            self.replicas.stir(key, leader, || self.monotonic());
-            leader.grow(ends.durable, ends.offered);
-            leader.delete(ends.log_start);
-            let ready = leader.wanting().map(|peer| (peer, leader.is_near(peer.0)));
-            (ready.collect::<smallvec::SmallVec<[_; 4]>>(), leader.rise())
+            self.replicas.wake(key, leader, || self.monotonic());
+            leader.advance_log_end(ends.durable, ends.replicable);
+            leader.set_log_start(ends.log_start);
+            let ready = leader.ready_followers().map(|peer| (peer, leader.waits_for(peer.0)));
+            (ready.collect::<smallvec::SmallVec<[_; 4]>>(), leader.advance_high_watermark())
         };
         for (peer, is_awaited) in ready {
-            self.stream(peer).add(key, is_awaited);
+            self.replication_stream(peer).enqueue(key, is_awaited);
         }
         if let Some(high_watermark) = advanced {
             self.shard.raise_high_watermark(key, high_watermark);
@@ -134,42 +143,42 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Replicates batches as soon as the leader starts writing them to its own disk. Runs until its task is cancelled.
-    pub(in crate::node) async fn copy_ahead(self: Rc<Self>) {
+    pub(in crate::node) async fn run_early_replication(self: Rc<Self>) {
         loop {
-            let offered = self.shard.offered_signal().wait();
+            let offered = self.shard.replicable_signal().wait();
             let work = self.begin_work();
-            self.shard.take_offered().into_iter().for_each(|key| self.spread(key));
-            self.fair(work).await;
+            self.shard.take_replicable().into_iter().for_each(|key| self.drive_replication(key));
+            self.end_work(work).await;
             offered.await;
         }
     }
 
     /// Periodically checks follower lag, proposes ISR changes and times out produce requests. Runs until
     /// its task is cancelled.
-    pub(in crate::node) async fn tend_followers(self: Rc<Self>) {
+    pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
         loop {
-            self.runtime.beat(TEND_EVERY).await;
-            if !self.replicas.leads() {
+            self.runtime.beat(TICK_INTERVAL).await;
+            if !self.replicas.has_followers() {
                 continue;
             }
             self.expire_produces();
             let (now, mut proposals, mut short_logs) = (self.monotonic(), Vec::new(), Vec::new());
-            let keys = self.replicas.take_restless(now);
-            for keys in keys.chunks(TENDED_AT_ONCE) {
+            let keys = self.replicas.take_due_partitions(now);
+            for keys in keys.chunks(PARTITIONS_PER_YIELD) {
                 let work = self.begin_work();
                 for &key in keys {
-                    let Some(ends) = self.shard.replica_ends(key) else {
+                    let Some(ends) = self.shard.replica_offsets(key) else {
                         // The partition was deleted or moved off this core.
-                        self.replicas.led.borrow_mut().remove(&key);
+                        self.replicas.leaders.borrow_mut().remove(&key);
                         continue;
                     };
-                    if let Some(leader) = self.replicas.led.borrow_mut().get_mut(&key) {
+                    if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&key) {
                         self.shard.set_replicated_end(key, leader.epoch(), leader.replicated_end());
                         // Set before the tick, so that no follower joins the ISR with records that were
                         // deleted since the last one.
-                        leader.delete(ends.log_start);
+                        leader.set_log_start(ends.log_start);
                         let lag_max = self.node.settings.liveness.replica_lag_max;
-                        let proposal = leader.tend(now, lag_max, |node| self.replicas.is_slow(node, now));
+                        let proposal = leader.tick(now, lag_max, |node| self.replicas.is_slow(node, now));
                         if let Some(isr) = proposal {
                             let mut change =
                                 IsrChange::new(self.catalog().image(), key, leader.epoch(), &isr);
@@ -180,32 +189,32 @@ impl<R: Runtime> Core<R> {
                             leader.take_missing_records().map(|missing| (key, leader.epoch(), missing)),
                         );
                     }
-                    self.spread(key);
-                    self.replicas.let_rest(key);
+                    self.drive_replication(key);
+                    self.replicas.quiesce_or_requeue(key);
                 }
-                self.fair(work).await;
+                self.end_work(work).await;
             }
             if !short_logs.is_empty() {
                 self.runtime.spawn(self.clone().resolve_short_logs(short_logs));
             }
             if !proposals.is_empty() {
                 let core = self.clone();
-                self.runtime.spawn(async move { core.change_in_sync(proposals).await });
+                self.runtime.spawn(async move { core.propose_isr_changes(proposals).await });
             }
         }
     }
 
-    async fn change_in_sync(self: &Rc<Self>, proposals: Vec<IsrChange>) {
+    async fn propose_isr_changes(self: &Rc<Self>, proposals: Vec<IsrChange>) {
         let (node, requested) = (self.node.id, proposals.clone());
         // A joining follower holds back the high watermark until the quorum confirms that it is not in the ISR.
-        let changed = self.change_surely(Cause::Followers, move |catalog| {
+        let changed = self.change_metadata_confirmed(ChangeCause::IsrUpdate, move |catalog| {
             (isr_records(catalog.image(), node, &requested), ())
         });
         let changed = changed.await;
         if let Err(error) = &changed {
             tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
         }
-        let (catalog, mut leaders) = (self.catalog(), self.replicas.led.borrow_mut());
+        let (catalog, mut leaders) = (self.catalog(), self.replicas.leaders.borrow_mut());
         for change in proposals {
             let Some(leader) =
                 leaders.get_mut(&change.key).filter(|leader| leader.epoch() == change.leader_epoch)
@@ -214,9 +223,9 @@ impl<R: Runtime> Core<R> {
             };
             // A request that was granted, or overtaken by another change, needs no backoff.
             if changed.is_ok() && !change.is_stale(catalog.image()) {
-                leader.refused(self.monotonic());
+                leader.reject_proposal(self.monotonic());
             } else {
-                leader.settled(changed.is_ok());
+                leader.finish_proposal(changed.is_ok());
             }
         }
     }

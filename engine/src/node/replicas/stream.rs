@@ -5,111 +5,119 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::state::{Line, Place, Stream, UNDER_WAY_MAX};
+use super::state::{IN_FLIGHT_BYTES_MAX, PartitionQueue, PeerCore, ReplicationStream};
 use crate::base::{LeaderEpoch, PartitionKey};
 use crate::io::{Disk, Runtime, Slice};
-use crate::node::cluster::word::Word;
+use crate::node::cluster::rpc_message::RpcMessage;
 use crate::node::core::Core;
-use crate::peer::{Message, PART_BYTES_MAX, Protocols, Unsent};
-use crate::replica::{COPY_BYTES_MAX, Copied, Copy, Led, Manner, Need, Packing, Tombstones, What};
+use crate::peer::{OutboundMessage, PART_BYTES_MAX, PeerSendError, ProtocolVersions};
+use crate::replica::{
+    ENTRY_HEADER_BYTES_MAX, LeaderState, ReplicateMode, ReplicatePartition, ReplicatePlan,
+    ReplicateRequestBuilder, ReplicateResponse, ReplicateResult, Tombstones,
+};
 use crate::shard::FetchError;
 
 /// How often a waiting stream checks whether its connection was replaced.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The poll interval while no request is in flight. New work wakes the stream immediately.
-const IDLE_LOOK_EVERY: Duration = Duration::from_millis(250);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The delay before retrying after the connection did not accept a request.
-const AGAIN_AFTER: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// In-flight requests count as lost when no response has arrived for this long.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A buffer of the log's pool.
 type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 
 /// A partition entry whose batches are still slices of pool buffers.
-type Unpacked<R> = Copy<SmallVec<[Slice<Chunk<R>>; 4]>>;
+type PooledEntry<R> = ReplicatePartition<SmallVec<[Slice<Chunk<R>>; 4]>>;
 
 impl<R: Runtime> Core<R> {
     /// Returns the stream to a peer core, and starts it on first use.
-    pub(super) fn stream(self: &Rc<Self>, peer: Place) -> Rc<Stream> {
+    pub(super) fn replication_stream(self: &Rc<Self>, peer: PeerCore) -> Rc<ReplicationStream> {
         if let Some(stream) = self.replicas.streams.borrow().get(&peer) {
             return stream.clone();
         }
-        let stream = Rc::new(Stream::default());
+        let stream = Rc::new(ReplicationStream::default());
         // Start at a random request ID, because a follower may still respond to this broker's previous incarnation.
-        stream.last.set(self.runtime.random_id().as_u64_pair().1 >> 1);
+        stream.last_request_id.set(self.runtime.random_id().as_u64_pair().1 >> 1);
         self.replicas.streams.borrow_mut().insert(peer, stream.clone());
-        self.connect(peer);
-        self.runtime.spawn(self.clone().copy_to(peer, stream.clone()));
+        self.connect_to_peer(peer);
+        self.runtime.spawn(self.clone().run_replication_stream(peer, stream.clone()));
         stream
     }
 
-    async fn copy_to(self: Rc<Self>, peer: Place, stream: Rc<Stream>) {
+    async fn run_replication_stream(self: Rc<Self>, peer: PeerCore, stream: Rc<ReplicationStream>) {
         let mut has_served_in_sync = false;
-        while !self.peers.has_ended() {
+        while !self.peers.is_shut_down() {
             let changed = stream.changed.wait();
             let (now, connection) = (self.monotonic(), self.peers.connection(peer));
-            let connections = (connection, self.peers.guest_connection(peer));
-            if stream.under_way.borrow().is_empty() {
-                stream.heard.set(now);
+            let connections = (connection, self.peers.incoming_connection(peer));
+            if stream.in_flight.borrow().is_empty() {
+                stream.last_progress.set(now);
             }
-            let is_timed_out = now.since(stream.heard.get()) > ANSWERED_WITHIN;
+            let is_timed_out = now.since(stream.last_progress.get()) > RESPONSE_TIMEOUT;
             if stream.connections.get() != connections || is_timed_out {
                 stream.connections.set(connections);
-                stream.heard.set(now);
-                stream.lose();
-                self.ask_again(peer, &stream);
+                stream.last_progress.set(now);
+                stream.clear_in_flight();
+                self.reprobe_followers(peer, &stream);
             }
             if connection == 0 {
                 // No connection was opened if the broker was missing from the metadata when the stream started.
-                self.connect(peer);
+                self.connect_to_peer(peer);
             }
-            if connection == 0 || stream.bytes.get() >= UNDER_WAY_MAX {
-                self.within(LOOK_EVERY, changed).await;
+            if connection == 0 || stream.in_flight_bytes.get() >= IN_FLIGHT_BYTES_MAX {
+                self.wait_at_most(POLL_INTERVAL, changed).await;
                 continue;
             }
-            if stream.near.is_empty() && !stream.may_catch_up() {
-                let is_idle = stream.under_way.borrow().is_empty();
+            if stream.in_sync.is_empty() && !stream.may_catch_up() {
+                let is_idle = stream.in_flight.borrow().is_empty();
                 has_served_in_sync = true;
-                self.within(if is_idle { IDLE_LOOK_EVERY } else { LOOK_EVERY }, changed).await;
+                self.wait_at_most(if is_idle { IDLE_POLL_INTERVAL } else { POLL_INTERVAL }, changed).await;
                 continue;
             }
-            let request_id = stream.last.get() + 1;
+            let request_id = stream.last_request_id.get() + 1;
             // Drain the in-sync queue before each catch-up request. The queues never share a request: the follower
             // responds to a request as a whole, so catch-up traffic would delay acknowledgements.
-            let catches_up = stream.may_catch_up() && (has_served_in_sync || stream.near.is_empty());
-            let queue = if catches_up { &stream.far } else { &stream.near };
-            let request = self.next_copies(peer, &stream, queue, request_id).await;
-            has_served_in_sync = !catches_up && stream.near.is_empty();
+            let catches_up = stream.may_catch_up() && (has_served_in_sync || stream.in_sync.is_empty());
+            let queue = if catches_up { &stream.catching_up } else { &stream.in_sync };
+            let request = self.build_replicate_request(peer, &stream, queue, request_id).await;
+            has_served_in_sync = !catches_up && stream.in_sync.is_empty();
             if request.is_empty() {
                 continue;
             }
-            stream.last.set(request_id);
-            self.replicas.count_packed(request.packed());
+            stream.last_request_id.set(request_id);
+            self.replicas.add_replicated_bytes(request.batch_bytes());
             let (bytes, message) = (request.bytes(), request.finish());
-            if self.send_copies(peer, connection, message).await {
-                stream.under_way.borrow_mut().insert(request_id, bytes);
-                stream.bytes.set(stream.bytes.get() + bytes);
+            if self.send_replicate_request(peer, connection, message).await {
+                stream.in_flight.borrow_mut().insert(request_id, bytes);
+                stream.in_flight_bytes.set(stream.in_flight_bytes.get() + bytes);
             } else {
                 // The entries already count as sent. Simulate a reconnect, so that their followers are probed again.
                 stream.connections.set((0, 0));
-                self.runtime.sleep(AGAIN_AFTER).await;
+                self.runtime.sleep(RETRY_INTERVAL).await;
             }
             // Reads from memory never suspend, so yield to let the connection's task write the request.
-            self.fair(self.begin_work()).await;
+            self.end_work(self.begin_work()).await;
         }
     }
 
     /// Sends a request, waiting while the connection's queue is full. Returns false if the connection has closed.
-    async fn send_copies(&self, peer: Place, connection: u64, message: Message) -> bool {
+    async fn send_replicate_request(
+        &self,
+        peer: PeerCore,
+        connection: u64,
+        message: OutboundMessage,
+    ) -> bool {
         loop {
             match self.peers.send_to(peer, message.clone()) {
                 Ok(()) => return true,
-                Err(Unsent::Full) if self.peers.connection(peer) == connection => {
-                    self.runtime.sleep(AGAIN_AFTER).await;
+                Err(PeerSendError::QueueFull) if self.peers.connection(peer) == connection => {
+                    self.runtime.sleep(RETRY_INTERVAL).await;
                 }
                 Err(_) => return false,
             }
@@ -117,13 +125,13 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Probes every follower on a peer core again after the in-flight requests were lost.
-    fn ask_again(&self, peer: Place, stream: &Stream) {
+    fn reprobe_followers(&self, peer: PeerCore, stream: &ReplicationStream) {
         let now = self.monotonic();
-        for (key, leader) in self.replicas.led.borrow_mut().iter_mut() {
-            self.replicas.stir(*key, leader, || now);
-            leader.lost(peer);
-            if leader.wanting().any(|ready| ready == peer) {
-                stream.add(*key, leader.is_near(peer.0));
+        for (key, leader) in self.replicas.leaders.borrow_mut().iter_mut() {
+            self.replicas.wake(*key, leader, || now);
+            leader.reprobe(peer);
+            if leader.ready_followers().any(|ready| ready == peer) {
+                stream.enqueue(*key, leader.waits_for(peer.0));
             }
         }
     }
@@ -131,64 +139,77 @@ impl<R: Runtime> Core<R> {
     /// Builds the next request from the partitions in `queue`.
     ///
     /// Stops before the request is likely to exceed [`PART_BYTES_MAX`], so that the receiver need not reassemble it.
-    async fn next_copies(
+    async fn build_replicate_request(
         &self,
-        peer: Place,
-        stream: &Stream,
-        queue: &Line,
+        peer: PeerCore,
+        stream: &ReplicationStream,
+        queue: &PartitionQueue,
         request_id: u64,
-    ) -> Packing<Chunk<R>> {
+    ) -> ReplicateRequestBuilder<Chunk<R>> {
         let lent = (&self.replicas.lent, &stream.lent);
-        let mut request = Packing::new(Word::begin_copies(), request_id, lent, self.shard.pool_size());
-        let sends_closed =
-            std::ptr::eq(queue, &stream.far) && self.peers.protocol_to(peer) >= Protocols::CLOSED_SEGMENTS;
+        let mut request = ReplicateRequestBuilder::new(
+            RpcMessage::begin_replicate(),
+            request_id,
+            lent,
+            self.shard.pool_size(),
+        );
+        let sends_closed = std::ptr::eq(queue, &stream.catching_up)
+            && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
         let mut largest = 0;
-        while let Some(capacity) = PART_BYTES_MAX.checked_sub(request.bytes() + COPY_BYTES_MAX)
+        while let Some(capacity) = PART_BYTES_MAX.checked_sub(request.bytes() + ENTRY_HEADER_BYTES_MAX)
             && capacity >= largest
-            && let Some(key) = queue.take()
+            && let Some(key) = queue.pop()
         {
-            let planned =
-                |leader: &Led| Some((leader.epoch(), leader.next(peer.0)?, leader.is_in_sync(peer.0)));
-            let planned = self.replicas.led.borrow().get(&key).and_then(planned);
+            let planned = |leader: &LeaderState| {
+                Some((leader.epoch(), leader.next_request(peer.0)?, leader.is_in_sync(peer.0)))
+            };
+            let planned = self.replicas.leaders.borrow().get(&key).and_then(planned);
             let Some((epoch, plan, is_in_sync)) = planned else { continue };
-            let closed =
-                (sends_closed && plan.batches).then(|| self.shard.closed_end(key, plan.from)).flatten();
+            let closed = (sends_closed && plan.has_batches)
+                .then(|| self.shard.copyable_segment_end(key, plan.from))
+                .flatten();
             // The next ISR maintenance tick queues a skipped partition again.
-            if plan.batches && !is_in_sync && self.is_throttled(peer.0, key)
-                || !stream.has_turn(key, closed.is_some(), self.monotonic())
+            if plan.has_batches && !is_in_sync && self.is_throttled(peer.0, key)
+                || !stream.try_admit(key, closed.is_some(), self.monotonic())
             {
                 continue;
             }
-            let plan = Need { manner: closed.map_or(plan.manner, Manner::Closed), ..plan };
-            let Some(entry) = self.copy(peer, (key, epoch), plan, capacity).await else { continue };
+            let plan = ReplicatePlan { mode: closed.map_or(plan.mode, ReplicateMode::ClosedSegment), ..plan };
+            let Some(entry) = self.build_replicate_entry(peer, (key, epoch), plan, capacity).await else {
+                continue;
+            };
             let bytes = request.push(&entry);
             largest = largest.max(bytes);
             if !is_in_sync {
-                self.note_given(peer.0, key, bytes);
+                self.charge_throttles(peer.0, key, bytes);
             }
-            if let Some(leader) =
-                self.replicas.led.borrow().get(&key).filter(|leader| leader.next(peer.0).is_some())
+            if let Some(leader) = self
+                .replicas
+                .leaders
+                .borrow()
+                .get(&key)
+                .filter(|leader| leader.next_request(peer.0).is_some())
             {
-                stream.add(key, leader.is_near(peer.0));
+                stream.enqueue(key, leader.waits_for(peer.0));
             }
         }
         request
     }
 
     /// Builds one partition entry. If the plan calls for batches, reads up to `capacity` bytes but at least one batch.
-    async fn copy(
+    async fn build_replicate_entry(
         &self,
-        peer: Place,
+        peer: PeerCore,
         (key, epoch): (PartitionKey, LeaderEpoch),
-        plan: Need,
+        plan: ReplicatePlan,
         capacity: usize,
-    ) -> Option<Unpacked<R>> {
+    ) -> Option<PooledEntry<R>> {
         let (mut next, mut records) = (plan.from, SmallVec::new());
-        let mut mode = plan.manner;
-        if plan.batches {
+        let mut mode = plan.mode;
+        if plan.has_batches {
             let closed = match mode {
-                Manner::Closed(end) => {
-                    Some(Box::pin(self.shard.read_copy_of(key, plan.from..end, capacity)).await)
+                ReplicateMode::ClosedSegment(end) => {
+                    Some(Box::pin(self.shard.read_range_for_replica(key, plan.from..end, capacity)).await)
                 }
                 _ => None,
             };
@@ -196,8 +217,8 @@ impl<R: Runtime> Core<R> {
             let read = match closed.filter(|read| !read.as_ref().is_ok_and(|fetched| fetched.bytes == 0)) {
                 Some(read) => read,
                 None => {
-                    mode = Manner::Follow;
-                    self.shard.read_early(key, plan.from, capacity).await
+                    mode = ReplicateMode::Append;
+                    self.shard.read_including_in_flight(key, plan.from, capacity).await
                 }
             };
             match read {
@@ -206,9 +227,9 @@ impl<R: Runtime> Core<R> {
                 Ok(fetched) => (next, records) = (fetched.next, fetched.slices),
                 // Retention has deleted the follower's next offset. A probe moves it to the new log start offset.
                 Err(FetchError::OutOfRange(_)) => {
-                    if let Some(leader) = self.replicas.led.borrow_mut().get_mut(&key) {
-                        self.replicas.stir(key, leader, || self.monotonic());
-                        leader.lost(peer);
+                    if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&key) {
+                        self.replicas.wake(key, leader, || self.monotonic());
+                        leader.reprobe(peer);
                     }
                     return None;
                 }
@@ -220,21 +241,23 @@ impl<R: Runtime> Core<R> {
                 }
             }
         }
-        let ends = self.shard.replica_ends(key)?;
-        let mut leaders = self.replicas.led.borrow_mut();
+        let ends = self.shard.replica_offsets(key)?;
+        let mut leaders = self.replicas.leaders.borrow_mut();
         let leader = leaders.get_mut(&key).filter(|leader| leader.epoch() == epoch)?;
-        leader.sent(peer.0, &plan, next);
+        leader.record_sent(peer.0, &plan, next);
         let mut tombstones = self.shard.tombstones_from(key, plan.from);
-        if tombstones != Tombstones::Complete && self.peers.protocol_to(peer) < Protocols::REPLICA_RECOVERY {
+        if tombstones != Tombstones::Complete
+            && self.peers.protocol_to(peer) < ProtocolVersions::REPLICA_RECOVERY
+        {
             tombstones = Tombstones::Complete;
         }
-        Some(Copy {
+        Some(ReplicatePartition {
             key,
             epoch,
-            turn: plan.turn,
-            manner: mode,
+            attempt: plan.attempt,
+            mode,
             from: plan.from,
-            before: self.shard.epoch_before(key, plan.from),
+            previous_epoch: self.shard.epoch_before(key, plan.from),
             high_watermark: ends.high_watermark,
             log_start: ends.log_start,
             tombstones,
@@ -243,28 +266,32 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Applies a follower's response to the leader state of each partition in it.
-    pub(in crate::node) fn take_answers(self: &Rc<Self>, peer: Place, response: Copied) {
+    pub(in crate::node) fn handle_replicate_response(
+        self: &Rc<Self>,
+        peer: PeerCore,
+        response: ReplicateResponse,
+    ) {
         let stream = self.replicas.streams.borrow().get(&peer).cloned();
         let Some(stream) = stream else { return };
-        let Some(bytes) = stream.under_way.borrow_mut().remove(&response.number) else { return };
-        stream.bytes.set(stream.bytes.get() - bytes);
+        let Some(bytes) = stream.in_flight.borrow_mut().remove(&response.request_id) else { return };
+        stream.in_flight_bytes.set(stream.in_flight_bytes.get() - bytes);
         let now = self.monotonic();
-        stream.heard.set(now);
-        for entry in response.told {
-            let Some(ends) = self.shard.replica_ends(entry.key) else { continue };
-            if let Some(leader) = self.replicas.led.borrow_mut().get_mut(&entry.key) {
-                self.replicas.stir(entry.key, leader, || now);
+        stream.last_progress.set(now);
+        for entry in response.partitions {
+            let Some(ends) = self.shard.replica_offsets(entry.key) else { continue };
+            if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&entry.key) {
+                self.replicas.wake(entry.key, leader, || now);
                 let common = |last, end| self.shard.common_end(entry.key, last, end);
-                leader.told(peer.0, (entry.turn, entry.what), common, ends.log_start, now);
+                leader.handle_response(peer.0, (entry.attempt, entry.result), common, ends.log_start, now);
                 // A follower that fell back counts at once; progress can wait for the periodic check.
-                if !matches!(entry.what, What::Taken(_)) {
+                if !matches!(entry.result, ReplicateResult::Appended(_)) {
                     self.shard.set_replicated_end(entry.key, leader.epoch(), leader.replicated_end());
                 }
             }
-            self.spread(entry.key);
+            self.drive_replication(entry.key);
         }
         // The response freed in-flight capacity for queued partitions.
-        if !stream.near.is_empty() || stream.may_catch_up() {
+        if !stream.in_sync.is_empty() || stream.may_catch_up() {
             stream.changed.notify();
         }
     }

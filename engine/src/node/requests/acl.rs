@@ -2,7 +2,7 @@
 
 use wire::ErrorCode;
 
-use super::errors::Fault;
+use super::errors::ApiError;
 use crate::metadata::{Acl, CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
 use crate::security::Hosts;
 
@@ -20,12 +20,12 @@ pub(crate) fn permission(acl: &Acl) -> i8 {
     if acl.is_allowed { ALLOW } else { DENY }
 }
 
-fn invalid<T>(message: impl Into<String>) -> Result<T, Fault> {
+fn invalid<T>(message: impl Into<String>) -> Result<T, ApiError> {
     Err((ErrorCode::InvalidRequest, message.into()))
 }
 
 /// Validates an ACL creation as Kafka does and converts it to an [`Acl`].
-pub(crate) fn created(creation: &wire::create_acls::Creation<'_>) -> Result<Acl, Fault> {
+pub(crate) fn parse_creation(creation: &wire::create_acls::Creation<'_>) -> Result<Acl, ApiError> {
     let Some(resource_type) = ResourceType::from_code(creation.resource_type) else {
         return invalid(format!("Invalid resourceType {}", creation.resource_type));
     };
@@ -79,7 +79,7 @@ pub(crate) fn created(creation: &wire::create_acls::Creation<'_>) -> Result<Acl,
 
 /// Selects the ACLs to describe or delete.
 #[derive(Clone, Debug)]
-pub(crate) struct Filter {
+pub(crate) struct AclFilter {
     resource_type: Option<ResourceType>,
     name: Option<String>,
     pattern: i8,
@@ -91,10 +91,10 @@ pub(crate) struct Filter {
 
 /// The wire fields of a filter: resource type, resource name, pattern type, principal, host, operation and permission
 /// type.
-pub(crate) type Asked<'a> = (i8, Option<&'a str>, i8, Option<&'a str>, Option<&'a str>, i8, i8);
+pub(crate) type AclFilterFields<'a> = (i8, Option<&'a str>, i8, Option<&'a str>, Option<&'a str>, i8, i8);
 
-impl Filter {
-    pub(crate) fn new(fields: Asked<'_>) -> Result<Filter, Fault> {
+impl AclFilter {
+    pub(crate) fn new(fields: AclFilterFields<'_>) -> Result<AclFilter, ApiError> {
         let (resource_type, name, pattern, principal, host, operation, permission) = fields;
         let any = |code: i8| code == ANY;
         let unknown = |field: &str| (ErrorCode::InvalidRequest, format!("Unknown {field}."));
@@ -107,7 +107,7 @@ impl Filter {
         if (parsed_operation.is_none() && !any(operation)) || ![ANY, ALLOW, DENY].contains(&permission) {
             return Err(unknown("entryFilter"));
         }
-        Ok(Filter {
+        Ok(AclFilter {
             resource_type: resource,
             name: name.map(str::to_owned),
             pattern,
@@ -118,7 +118,7 @@ impl Filter {
         })
     }
 
-    pub(crate) fn fits(&self, acl: &Acl) -> bool {
+    pub(crate) fn matches(&self, acl: &Acl) -> bool {
         let name_matches = match &self.name {
             None => true,
             Some(name) if self.pattern == MATCH => match acl.pattern {

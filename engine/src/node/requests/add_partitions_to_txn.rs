@@ -8,64 +8,66 @@ use wire::add_partitions_to_txn::{
     PartitionResult, Request, Response, Topic, TopicResult, TransactionResult,
 };
 
-use super::call::{Call, Refused};
-use super::{named, transaction};
+use super::call::{ApiCall, RequestError};
+use super::{partition_lookup, transaction};
 use crate::io::Runtime;
 use crate::metadata::Operation;
-use crate::node::cluster::word::Confirm;
-use crate::txn::{Ask, Producer, What};
+use crate::node::cluster::rpc_message::VerifyTxnRequest;
+use crate::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 
 /// The first version that is reserved for brokers and batches several transactions.
-const VERSION_OF_BROKERS: i16 = 4;
+const VERSION_FOR_BROKERS: i16 = 4;
 
 /// The first version that supports PRODUCER_FENCED.
 const VERSION_WITH_FENCED: i16 = 2;
 
 /// The first version in which the producer epoch is bumped at the end of each transaction.
-const VERSION_THAT_BUMPS: i16 = 5;
+const VERSION_WITH_EPOCH_BUMP: i16 = 5;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let topics = request.transactions.iter().flat_map(|t| &t.topics).chain(&request.v3_and_below_topics);
-    Refused::above_items(topics.map(|topic| topic.partitions.len()))?;
-    if version >= VERSION_OF_BROKERS {
+    RequestError::check_item_counts(topics.map(|topic| topic.partitions.len()))?;
+    if version >= VERSION_FOR_BROKERS {
         if let Err(error_code) = call.permit().cluster(Operation::ClusterAction) {
-            call.answer(&Response { error_code, ..Response::default() });
+            call.respond(&Response { error_code, ..Response::default() });
             return Ok(());
         }
         let mut results = Vec::with_capacity(request.transactions.len());
         for txn in &request.transactions {
-            let producer = Producer { id: txn.producer_id, epoch: txn.producer_epoch };
+            let producer = ProducerIdAndEpoch { id: txn.producer_id, epoch: txn.producer_epoch };
             let added = add(&call, txn.transactional_id, producer, txn.verify_only, &txn.topics).await;
             let transactional_id = Cow::Borrowed(txn.transactional_id);
             results.push(TransactionResult { transactional_id, topic_results: added });
         }
-        call.answer(&Response { results_by_transaction: results, ..Response::default() });
+        call.respond(&Response { results_by_transaction: results, ..Response::default() });
     } else {
         let id = request.v3_and_below_transactional_id;
-        let producer =
-            Producer { id: request.v3_and_below_producer_id, epoch: request.v3_and_below_producer_epoch };
+        let producer = ProducerIdAndEpoch {
+            id: request.v3_and_below_producer_id,
+            epoch: request.v3_and_below_producer_epoch,
+        };
         let results = add(&call, id, producer, false, &request.v3_and_below_topics).await;
-        call.answer(&Response { results_by_topic_v3_and_below: results, ..Response::default() });
+        call.respond(&Response { results_by_topic_v3_and_below: results, ..Response::default() });
     }
     Ok(())
 }
 
 /// Adds either all of the partitions to the transaction or none of them.
 async fn add<'a, R: Runtime>(
-    call: &Call<'_, R>,
+    call: &ApiCall<'_, R>,
     transactional_id: &str,
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     verify_only: bool,
     topics: &[Topic<'a>],
 ) -> Vec<TopicResult<'a>> {
     let catalog = call.core.catalog();
     let all = || topics.iter().flat_map(|t| t.partitions.iter().map(|&index| (t.name, index)));
-    let exists = |(topic, index): (&str, i32)| named::find(&catalog, topic, index).is_ok();
+    let exists = |(topic, index): (&str, i32)| partition_lookup::find(&catalog, topic, index).is_ok();
     // Broker versions were already authorized with CLUSTER_ACTION, which covers all transactional IDs and topics.
     let permit = call.permit();
-    let from_broker = call.version() >= VERSION_OF_BROKERS;
+    let from_broker = call.version() >= VERSION_FOR_BROKERS;
     let authorized = match from_broker {
         true => Ok(()),
         false => permit.transactional_id(Operation::Write, transactional_id),
@@ -79,14 +81,19 @@ async fn add<'a, R: Runtime>(
         let (transactional_id, count) = (transactional_id.to_owned(), partitions.len());
         if verify_only {
             call.core
-                .confirm_here(Confirm { transactional_id, producer, adds: false, partitions })
+                .confirm_partitions_locally(VerifyTxnRequest {
+                    transactional_id,
+                    producer,
+                    adds: false,
+                    partitions,
+                })
                 .await
                 .codes
         } else {
-            let bumps = call.version() >= VERSION_THAT_BUMPS;
-            let operation = What::Add { producer, partitions, bumps };
-            let added = call.core.transact(Ask { transactional_id, what: operation }).await;
-            vec![added.map_or_else(|refusal| transaction::of_refusal(&refusal), |_| ErrorCode::None); count]
+            let bumps = call.version() >= VERSION_WITH_EPOCH_BUMP;
+            let operation = TxnOperation::AddPartitions { producer, partitions, bump_epoch: bumps };
+            let added = call.core.call_txn_coordinator(TxnRequest { transactional_id, operation }).await;
+            vec![added.map_or_else(|refusal| transaction::from_failure(&refusal), |_| ErrorCode::None); count]
         }
     } else {
         let code = |partition| match exists(partition) {
@@ -95,7 +102,8 @@ async fn add<'a, R: Runtime>(
         };
         all().map(|partition| topic_denial(partition.0).unwrap_or_else(|| code(partition))).collect()
     };
-    let mut codes = codes.drain(..).map(|code| transaction::known(code, call.version(), VERSION_WITH_FENCED));
+    let mut codes =
+        codes.drain(..).map(|code| transaction::downgrade_fenced(code, call.version(), VERSION_WITH_FENCED));
     let mut result = |partition_index: i32| PartitionResult {
         partition_index,
         partition_error_code: codes.next().expect("one error code per partition"),

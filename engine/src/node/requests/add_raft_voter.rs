@@ -3,20 +3,20 @@
 use wire::ErrorCode;
 use wire::add_raft_voter::{Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
-use super::errors::told;
+use super::errors::error_fields;
 use super::raft_voters::change_voters;
 use crate::base::NodeId;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ReplicaKey};
 use crate::node::requested_change::ChangeTimeout;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
-        let (error_code, error_message) = told(Err(errors::of_permit(code)));
-        call.answer(&Response { error_code, error_message, ..Response::default() });
+        let (error_code, error_message) = error_fields(Err(errors::authorization_failure(code)));
+        call.respond(&Response { error_code, error_message, ..Response::default() });
         return Ok(());
     }
     let key = ReplicaKey { node: NodeId(request.voter_id), directory: request.voter_directory_id };
@@ -36,8 +36,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         voters.push(key);
         Ok(voters)
     });
-    let (error_code, error_message) = told(changed.await);
-    call.did("added a voter", (!error_code.is_err()).then_some(id));
-    call.answer(&Response { error_code, error_message, ..Response::default() });
+    let (error_code, error_message) = error_fields(changed.await);
+    call.audit_change("added a voter", (!error_code.is_err()).then_some(id));
+    call.respond(&Response { error_code, error_message, ..Response::default() });
     Ok(())
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire::alter_client_quotas::{Entry, EntryResult, Request, Response};
 
-use super::call::{Call, Refused};
-use super::errors::{Fault, of_control, of_permit, told};
+use super::call::{ApiCall, RequestError};
+use super::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use super::quota_entity;
 use crate::io::Runtime;
 use crate::metadata::{Amount, MetadataRecord, Operation, QuotaEntity};
@@ -13,17 +13,19 @@ use crate::node::requested_change::ChangeTimeout;
 use crate::security::check_amount;
 
 /// An entity with the quota keys and values to set on it. A value of `None` removes the quota.
-type Change = (QuotaEntity, Vec<(String, Option<f64>)>);
+type QuotaChange = (QuotaEntity, Vec<(String, Option<f64>)>);
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let mut request: Request<'_> = call.decode()?;
-    Refused::above_items(request.entries.iter().map(|e| e.entity.len() + e.ops.len()))?;
+    RequestError::check_item_counts(request.entries.iter().map(|e| e.entity.len() + e.ops.len()))?;
     let permit = call.permit();
     let authorized = permit.cluster(Operation::AlterConfigs);
     // An entity that appears more than once gets a single result, which is an error.
-    let (mut outcomes, mut positions): (Vec<Result<Change, Fault>>, _) = (Vec::new(), BTreeMap::new());
+    let (mut outcomes, mut positions): (Vec<Result<QuotaChange, ApiError>>, _) =
+        (Vec::new(), BTreeMap::new());
     request.entries.retain(|entry| {
-        let (outcome, next) = (authorized.map_err(of_permit).and_then(|()| judge(entry)), outcomes.len());
+        let (outcome, next) =
+            (authorized.map_err(authorization_failure).and_then(|()| parse_entry(entry)), outcomes.len());
         let position =
             outcome.as_ref().map_or(next, |(entity, _)| *positions.entry(entity.clone()).or_insert(next));
         match outcomes.get_mut(position) {
@@ -35,9 +37,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         position == next
     });
-    let changes: Vec<Change> = outcomes.iter().flatten().cloned().collect();
+    let changes: Vec<QuotaChange> = outcomes.iter().flatten().cloned().collect();
     if !request.validate_only && !changes.is_empty() {
-        let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
             let existing = catalog.image().quotas();
             let records = changes.iter().flat_map(|(entity, ops)| {
                 ops.iter().filter_map(move |(name, value)| {
@@ -53,7 +55,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             (records.collect(), ())
         });
         if let Err(error) = change.await {
-            let api_error = of_control(&error);
+            let api_error = from_control_error(&error);
             outcomes
                 .iter_mut()
                 .filter(|outcome| outcome.is_ok())
@@ -61,17 +63,20 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         let names = request.entries.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         let names = names.flat_map(|(entry, _)| &entry.entity);
-        call.did("altered quotas", names.map(|part| part.entity_name.as_deref().unwrap_or("<default>")));
+        call.audit_change(
+            "altered quotas",
+            names.map(|part| part.entity_name.as_deref().unwrap_or("<default>")),
+        );
     }
     let entries = request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| {
-        let (error_code, error_message) = told(outcome.map(|_| ()));
+        let (error_code, error_message) = error_fields(outcome.map(|_| ()));
         EntryResult { error_code, error_message, entity: entry.entity }
     });
-    call.answer(&Response { entries: entries.collect(), ..Response::default() });
+    call.respond(&Response { entries: entries.collect(), ..Response::default() });
     Ok(())
 }
 
-fn judge(entry: &Entry<'_>) -> Result<Change, Fault> {
+fn parse_entry(entry: &Entry<'_>) -> Result<QuotaChange, ApiError> {
     let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
     let entity = quota_entity::parse(parts)?;
     let mut seen_keys = BTreeSet::new();
@@ -84,6 +89,6 @@ fn judge(entry: &Entry<'_>) -> Result<Change, Fault> {
         checked.map_err(|message| (wire::ErrorCode::InvalidRequest, message))?;
         Ok((op.key.to_owned(), (!op.remove).then_some(op.value)))
     };
-    let ops = entry.ops.iter().map(op).collect::<Result<_, Fault>>()?;
+    let ops = entry.ops.iter().map(op).collect::<Result<_, ApiError>>()?;
     Ok((entity, ops))
 }

@@ -5,14 +5,16 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::alter_replica_log_dirs::{PartitionResult, Request, Response, TopicResult};
 
-use super::call::{Call, Refused};
-use super::named;
+use super::call::{ApiCall, RequestError};
+use super::partition_lookup;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.dirs.iter().flat_map(|dir| &dir.topics).map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(
+        request.dirs.iter().flat_map(|dir| &dir.topics).map(|t| t.partitions.len()),
+    )?;
     let catalog = call.core.catalog();
     let denied = call.permit().cluster(Operation::Alter).err();
     let data_dir = &call.core.node.data_dir;
@@ -29,13 +31,13 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
                     } else if dir.path != data_dir {
                         ErrorCode::LogDirNotFound
                     } else {
-                        named::find(catalog, topic.name, partition_index).err().unwrap_or_default()
+                        partition_lookup::find(catalog, topic.name, partition_index).err().unwrap_or_default()
                     };
                     PartitionResult { partition_index, error_code }
                 })
                 .collect(),
         })
     });
-    call.answer(&Response { results: results.collect(), ..Response::default() });
+    call.respond(&Response { results: results.collect(), ..Response::default() });
     Ok(())
 }

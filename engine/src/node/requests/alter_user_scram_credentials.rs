@@ -8,8 +8,8 @@ use auth::scram::{Credential, Hash, ITERATIONS_MAX, ITERATIONS_MIN};
 use wire::ErrorCode;
 use wire::alter_user_scram_credentials::{Request, Response, Upsertion, UserResult};
 
-use super::call::{Call, Refused};
-use super::errors::{Fault, of_control, of_permit, told};
+use super::call::{ApiCall, RequestError};
+use super::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use crate::io::Runtime;
 use crate::metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
 use crate::node::requested_change::ChangeTimeout;
@@ -30,9 +30,9 @@ pub(crate) fn hash(mechanism: i8) -> Option<Hash> {
 }
 
 /// A credential to set, or to delete if it is `None`.
-type Change = (CredentialKey, Option<Credential>);
+type CredentialChange = (CredentialKey, Option<Credential>);
 
-fn key(name: &str, mechanism: i8) -> Result<CredentialKey, Fault> {
+fn key(name: &str, mechanism: i8) -> Result<CredentialKey, ApiError> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
         let message = format!("Username must have 1 to {NAME_BYTES_MAX} bytes");
         return Err((ErrorCode::UnacceptableCredential, message));
@@ -41,7 +41,7 @@ fn key(name: &str, mechanism: i8) -> Result<CredentialKey, Fault> {
     Ok(CredentialKey { user: name.to_owned(), hash: hash(mechanism).ok_or_else(unknown)? })
 }
 
-fn upsertion(new: &Upsertion<'_>) -> Result<Change, Fault> {
+fn upsertion(new: &Upsertion<'_>) -> Result<CredentialChange, ApiError> {
     let key = key(new.name, new.mechanism)?;
     let refused = |message: String| Err((ErrorCode::UnacceptableCredential, message));
     let iterations = match u32::try_from(new.iterations) {
@@ -57,13 +57,13 @@ fn upsertion(new: &Upsertion<'_>) -> Result<Change, Fault> {
     Ok((key, Some(credential)))
 }
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items([request.deletions.len(), request.upsertions.len()].into_iter())?;
+    RequestError::check_item_counts([request.deletions.len(), request.upsertions.len()].into_iter())?;
     let permit = call.permit();
     let authorized = permit.cluster(Operation::Alter);
     // The changes for one user are applied atomically.
-    let mut users: BTreeMap<&str, Result<Vec<Change>, Fault>> = BTreeMap::new();
+    let mut users: BTreeMap<&str, Result<Vec<CredentialChange>, ApiError>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     let deletions =
         request.deletions.iter().map(|d| (d.name, key(d.name, d.mechanism).map(|key| (key, None))));
@@ -75,7 +75,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 "A user credential cannot be altered twice in the same request".to_owned(),
             )
         };
-        let change = authorized.map_err(of_permit).and(change);
+        let change = authorized.map_err(authorization_failure).and(change);
         let change =
             change.and_then(|valid| if seen.insert(valid.0.clone()) { Ok(valid) } else { Err(duplicate()) });
         let user_changes = users.entry(name).or_insert_with(|| Ok(Vec::new()));
@@ -85,12 +85,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     }
     let names: Vec<&str> = users.keys().copied().collect();
-    let requested: Vec<Result<Vec<Change>, Fault>> = users.into_values().collect();
+    let requested: Vec<Result<Vec<CredentialChange>, ApiError>> = users.into_values().collect();
     let (count, per_user) = (requested.len(), requested);
-    let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         let existing = catalog.image().credentials();
-        let outcomes: Vec<Result<(), Fault>> =
-            per_user.iter().map(|user_changes| check(existing, user_changes)).collect();
+        let outcomes: Vec<Result<(), ApiError>> =
+            per_user.iter().map(|user_changes| check_deletions(existing, user_changes)).collect();
         let accepted = per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         let records =
             accepted.flat_map(|(user_changes, _)| user_changes.iter().flatten()).map(|(key, credential)| {
@@ -102,18 +102,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             });
         (records.collect(), outcomes)
     });
-    let outcomes = change.await.unwrap_or_else(|error| vec![Err(of_control(&error)); count]);
+    let outcomes = change.await.unwrap_or_else(|error| vec![Err(from_control_error(&error)); count]);
     let done = names.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-    call.did("altered passwords", done.map(|(name, _)| *name));
+    call.audit_change("altered passwords", done.map(|(name, _)| *name));
     let results = names.into_iter().zip(outcomes).map(|(user, outcome)| {
-        let (error_code, error_message) = told(outcome);
+        let (error_code, error_message) = error_fields(outcome);
         UserResult { user: Cow::Borrowed(user), error_code, error_message }
     });
-    call.answer(&Response { results: results.collect(), ..Response::default() });
+    call.respond(&Response { results: results.collect(), ..Response::default() });
     Ok(())
 }
 
-fn check(existing: &Credentials, user_changes: &Result<Vec<Change>, Fault>) -> Result<(), Fault> {
+fn check_deletions(
+    existing: &Credentials,
+    user_changes: &Result<Vec<CredentialChange>, ApiError>,
+) -> Result<(), ApiError> {
     let changes = user_changes.as_ref().map_err(Clone::clone)?;
     let missing = changes.iter().any(|(key, credential)| credential.is_none() && !existing.contains_key(key));
     let message = || "Attempt to delete a user credential that does not exist".to_owned();

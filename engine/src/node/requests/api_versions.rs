@@ -6,36 +6,36 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::api_versions::{ANY_NODE, FinalizedFeatureKey, Request, Response, SupportedFeatureKey};
 
-use super::call::{Call, Refused};
-use super::served::SERVED;
+use super::call::{ApiCall, RequestError};
+use super::served::SUPPORTED_APIS;
 use crate::io::Runtime;
 use crate::metadata::{Image, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     if !call.header.is_served() {
         // The body cannot be decoded, because its version is unknown.
-        call.answer_at(0, &Response::advertised(ErrorCode::UnsupportedVersion, SERVED));
+        call.respond_with_version(0, &Response::advertised(ErrorCode::UnsupportedVersion, SUPPORTED_APIS));
         return Ok(());
     }
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let error = if request.is_valid(version) {
-        misdirected(&call, &request)
+        check_intended_broker(&call, &request)
     } else {
         Some(ErrorCode::InvalidRequest)
     };
     // As in Kafka, these error responses list no API keys.
-    let keys = if error.is_some() { &[] } else { SERVED };
+    let keys = if error.is_some() { &[] } else { SUPPORTED_APIS };
     let mut response = Response::advertised(error.unwrap_or_default(), keys);
     if error.is_none() {
-        name_features(call.core.catalog().image(), &mut response);
+        add_features(call.core.catalog().image(), &mut response);
     }
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 
 /// Advertises `transaction.version`. From level 2, producers expect an epoch bump at the end of each transaction.
-fn name_features(image: &Image, response: &mut Response<'_>) {
+fn add_features(image: &Image, response: &mut Response<'_>) {
     let name = Cow::Borrowed(TRANSACTION_VERSION);
     let max_version = TRANSACTION_VERSION_MAX as i16;
     response.supported_features =
@@ -50,12 +50,12 @@ fn name_features(image: &Image, response: &mut Response<'_>) {
 
 /// Returns an error if the client meant to reach a different broker, which happens when an address is reassigned
 /// (KIP-1242). A request must specify both the cluster ID and the node ID, or neither.
-fn misdirected<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>) -> Option<ErrorCode> {
+fn check_intended_broker<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_>) -> Option<ErrorCode> {
     let node = &call.core.node;
     match (request.cluster_id, request.node_id) {
         (None, ANY_NODE) => None,
         (None, _) | (Some(_), ANY_NODE) => Some(ErrorCode::InvalidRequest),
-        (Some(cluster), id) if cluster == node.cluster_name() && node.is_named_by(id) => None,
+        (Some(cluster), id) if cluster == node.cluster_name() && node.has_node_id(id) => None,
         (Some(_), _) => Some(ErrorCode::RebootstrapRequired),
     }
 }

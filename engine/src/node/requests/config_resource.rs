@@ -6,10 +6,10 @@ use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_GROUP, RESOURCE_TOPIC};
 
 use super::errors;
-use super::errors::Fault;
+use super::errors::ApiError;
 use super::permit::Permit;
 use crate::base::NodeId;
-use crate::controller::{AlterConfigs, AlterTarget, Alteration, Context, alter_configs};
+use crate::controller::{AlterConfigs, AlterTarget, Alteration, ControllerContext, alter_configs};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::core::Core;
@@ -17,7 +17,7 @@ use crate::node::process::Node;
 use crate::node::requested_change::ChangeTimeout;
 
 /// Resolves the resource whose settings are to be altered.
-pub(crate) fn target(resource_type: i8, name: &str, node: &Node) -> Result<AlterTarget, Fault> {
+pub(crate) fn resolve_target(resource_type: i8, name: &str, node: &Node) -> Result<AlterTarget, ApiError> {
     match resource_type {
         RESOURCE_TOPIC => Ok(AlterTarget::Topic(name.to_owned())),
         RESOURCE_BROKER if name.is_empty() => Ok(AlterTarget::AllBrokers),
@@ -32,26 +32,31 @@ pub(crate) fn target(resource_type: i8, name: &str, node: &Node) -> Result<Alter
 }
 
 /// Checks that the client may perform `operation` on the settings of a resource.
-pub(crate) fn may(permit: &Permit, operation: Operation, resource_type: i8, name: &str) -> Result<(), Fault> {
+pub(crate) fn authorize(
+    permit: &Permit,
+    operation: Operation,
+    resource_type: i8,
+    name: &str,
+) -> Result<(), ApiError> {
     let authorized = match resource_type {
         RESOURCE_TOPIC => permit.topic(operation, name),
         RESOURCE_GROUP => permit.group(operation, name),
         _ => permit.cluster(operation),
     };
-    authorized.map_err(errors::of_permit)
+    authorized.map_err(errors::authorization_failure)
 }
 
 /// Parses a broker ID and checks that it refers to this broker.
-pub(crate) fn check_broker(name: &str, node: &Node) -> Result<NodeId, Fault> {
+pub(crate) fn check_broker(name: &str, node: &Node) -> Result<NodeId, ApiError> {
     let message = match name.parse::<i32>() {
-        Ok(id) if node.is_named_by(id) => return Ok(node.id),
+        Ok(id) if node.has_node_id(id) => return Ok(node.id),
         Ok(id) => format!("Unexpected broker id, expected {}, but received {id}", node.id.0),
         Err(_) => format!("Node id must be an integer, but it is: {name:.32}"),
     };
     Err((ErrorCode::InvalidRequest, message))
 }
 
-pub(crate) fn unsupported(resource_type: i8) -> Fault {
+pub(crate) fn unsupported(resource_type: i8) -> ApiError {
     (ErrorCode::InvalidRequest, format!("unsupported config resource type {resource_type}"))
 }
 
@@ -59,28 +64,28 @@ pub(crate) fn unsupported(resource_type: i8) -> Fault {
 /// that are already errors are passed through.
 pub(crate) async fn alter<R: Runtime>(
     core: &Rc<Core<R>>,
-    requested: Vec<Result<(AlterTarget, Alteration), Fault>>,
+    requested: Vec<Result<(AlterTarget, Alteration), ApiError>>,
     validate_only: bool,
-) -> Vec<Result<(), Fault>> {
+) -> Vec<Result<(), ApiError>> {
     let valid: Vec<AlterConfigs> = requested
         .iter()
         .filter_map(|a| a.as_ref().ok())
         .map(|(target, alteration)| AlterConfigs { target: target.clone(), alteration: alteration.clone() })
         .collect();
     let (cores, count) = (core.node.cores, valid.len());
-    let change = core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
-        let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
+    let change = core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = alter_configs(context, &valid, validate_only);
         (decision.records, decision.replies)
     });
-    let decided: Vec<Result<(), Fault>> = match change.await {
+    let decided: Vec<Result<(), ApiError>> = match change.await {
         Ok(replies) => {
-            replies.into_iter().map(|r| r.map_err(|e| (errors::of_refusal(&e), e.message))).collect()
+            replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
         }
-        Err(error) => vec![Err(errors::of_control(&error)); count],
+        Err(error) => vec![Err(errors::from_control_error(&error)); count],
     };
     let mut decided = decided.into_iter();
     let outcome =
-        |a: Result<_, Fault>| a.and_then(|_| decided.next().expect("one result per valid alteration"));
+        |a: Result<_, ApiError>| a.and_then(|_| decided.next().expect("one result per valid alteration"));
     requested.into_iter().map(outcome).collect()
 }

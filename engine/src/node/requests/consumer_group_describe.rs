@@ -7,16 +7,16 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::consumer_group_describe::{Assignment, DescribedGroup, Member, Request, Response, TopicPartitions};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::consumer_group_heartbeat::by_topic;
-use super::group::{Place, Told};
+use super::group::{CoordinatorLocation, GroupResponseBudget};
 use super::{group, operations};
 use crate::base::PartitionKey;
 use crate::group::{DescribedConsumer, DescribedConsumerGroup};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::Catalog;
-use crate::node::coordinators::host::Unready;
+use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
@@ -26,14 +26,14 @@ const CLASSIC: i8 = 0;
 /// The member type code for the consumer protocol.
 const CONSUMER: i8 = 1;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.group_ids.len())?;
     let permit = call.permit();
     let mut groups = Vec::with_capacity(request.group_ids.len());
-    let mut budget = Told::default();
+    let mut budget = GroupResponseBudget::default();
     for name in &request.group_ids {
-        if !budget.is_new(name) {
+        if !budget.insert(name) {
             continue;
         }
         let failed = |error_code, message| DescribedGroup {
@@ -53,7 +53,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         let mut group = match describe(call.core, name).await {
             Ok(Some(described)) => {
                 budget.bytes += described.bytes();
-                let group = of(described, &call.core.catalog());
+                let group = to_wire(described, &call.core.catalog());
                 let denied = group
                     .members
                     .iter()
@@ -72,15 +72,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 let text = format!("Group {name} is not a consumer group.");
                 failed(ErrorCode::GroupIdNotFound, Some(Cow::Owned(text)))
             }
-            Err(unready) => failed(group::of_unready(unready), None),
+            Err(unready) => failed(group::from_unavailable(unready), None),
         };
         if !group.error_code.is_err() {
             let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
-            group.authorized_operations = operations::told(request.include_authorized_operations, authorized);
+            group.authorized_operations =
+                operations::if_requested(request.include_authorized_operations, authorized);
         }
         groups.push(group);
     }
-    call.answer(&Response { groups, ..Response::default() });
+    call.respond(&Response { groups, ..Response::default() });
     Ok(())
 }
 
@@ -94,13 +95,13 @@ fn topic_names<'a>(member: &'a Member<'static>) -> impl Iterator<Item = &'a str>
 async fn describe<R: Runtime>(
     core: &Rc<Core<R>>,
     name: &str,
-) -> Result<Option<DescribedConsumerGroup>, Unready> {
-    let Place { partition, core: owner } = group::coordinator_of(core, name)?;
+) -> Result<Option<DescribedConsumerGroup>, CoordinatorNotReady> {
+    let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
-    core.call(owner, move |core| async move { core.consumer_group_described(partition, &name) }).await
+    core.call(owner, move |core| async move { core.describe_local_consumer_group(partition, &name) }).await
 }
 
-fn of(described: DescribedConsumerGroup, catalog: &Catalog) -> DescribedGroup<'static> {
+fn to_wire(described: DescribedConsumerGroup, catalog: &Catalog) -> DescribedGroup<'static> {
     DescribedGroup {
         members: described.members.into_iter().map(|m| member(m, catalog)).collect(),
         group_id: Cow::Owned(described.group),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use wire::ErrorCode;
 use wire::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::base::{PartitionKey, TopicId};
 use crate::group::{Answer, Ask, ConsumerHeartbeatAsk};
@@ -15,12 +15,12 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let names = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let owned: usize = request.topic_partitions.iter().flatten().map(|t| t.partitions.len()).sum();
-    Refused::above(ITEMS_PER_REQUEST_MAX, names + owned)?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, names + owned)?;
     let permit = call.permit();
     let topic_checks =
         request.subscribed_topic_names.iter().flatten().map(|n| permit.topic(Operation::Describe, n));
@@ -28,7 +28,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         .group(Operation::Read, request.group_id)
         .and_then(|()| topic_checks.collect::<Result<(), _>>());
     if let Err(error_code) = authorized {
-        call.answer(&Response { error_code, ..Response::default() });
+        call.respond(&Response { error_code, ..Response::default() });
         return Ok(());
     }
     // In version 0 the broker generates the member ID. In later versions the client does (KIP-1082).
@@ -45,20 +45,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         rebalance: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
         names: request.subscribed_topic_names.as_ref().map(|list| list.iter().map(|n| (*n).into()).collect()),
         regex: request.subscribed_topic_regex.map(str::to_owned),
-        principal: (!permit.is_free()).then(|| call.session.who.principal.to_string()),
+        principal: (!permit.allows_all()).then(|| call.session.caller.principal.to_string()),
         assignor: request.server_assignor.map(str::to_owned),
         owned: request.topic_partitions.as_deref().map(partitions),
         client_id: call.header.client_id.take().unwrap_or_default().into_owned(),
         client_host: call.client_host(),
     };
-    let result = match group::ask(call.core, request.group_id, Ask::ConsumerHeartbeat(command)).await {
-        Ok(Answer::ConsumerHeartbeat(result)) => result,
-        Ok(other) => unreachable!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
-        Err(error_code) => {
-            call.answer(&Response { error_code, ..Response::default() });
-            return Ok(());
-        }
-    };
+    let result =
+        match group::call_coordinator(call.core, request.group_id, Ask::ConsumerHeartbeat(command)).await {
+            Ok(Answer::ConsumerHeartbeat(result)) => result,
+            Ok(other) => unreachable!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
+            Err(error_code) => {
+                call.respond(&Response { error_code, ..Response::default() });
+                return Ok(());
+            }
+        };
     let response = match result {
         Ok(result) => Response {
             member_id: Some(Cow::Owned(result.member)),
@@ -70,13 +71,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             ..Response::default()
         },
         Err(refusal) => Response {
-            error_code: group::of_group(refusal.error),
+            error_code: group::from_group_error(refusal.error),
             error_message: Some(refusal.text).filter(|t| !t.is_empty()).map(Cow::Owned),
             ..Response::default()
         },
     };
     debug_assert!(response.error_code != ErrorCode::None || response.member_id.is_some());
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 

@@ -3,10 +3,10 @@
 use wire::ErrorCode;
 use wire::create_acls::{CreationResult, Request, Response};
 
-use super::acl::created;
-use super::call::{Call, Refused};
+use super::acl::parse_creation;
+use super::call::{ApiCall, RequestError};
 use super::describe_acls::NO_AUTHORIZER;
-use super::errors::{Fault, of_control, of_permit, told};
+use super::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
@@ -16,19 +16,19 @@ use crate::node::requested_change::ChangeTimeout;
 /// examines only the ACLs for one name, but every core stores all of them.
 const ACLS_MAX: usize = 200_000;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.creations.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.creations.len())?;
     let permit = call.permit();
     let authorized = match call.core.catalog().authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
-        Some(_) => permit.cluster(Operation::Alter).map_err(of_permit),
+        Some(_) => permit.cluster(Operation::Alter).map_err(authorization_failure),
     };
-    let mut outcomes: Vec<Result<Acl, Fault>> =
-        request.creations.iter().map(|new| authorized.clone().and_then(|()| created(new))).collect();
+    let mut outcomes: Vec<Result<Acl, ApiError>> =
+        request.creations.iter().map(|new| authorized.clone().and_then(|()| parse_creation(new))).collect();
     let valid: Vec<Acl> = outcomes.iter().flatten().cloned().collect();
     if !valid.is_empty() {
-        let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
             let existing = catalog.image().acls();
             if existing.len() + valid.len() > ACLS_MAX {
                 let message = format!("the request would exceed the limit of {ACLS_MAX} ACLs per cluster");
@@ -37,18 +37,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             let new = valid.iter().filter(|acl| !existing.contains(acl));
             (new.map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }).collect(), Ok(()))
         });
-        if let Err(api_error) = change.await.unwrap_or_else(|error| Err(of_control(&error))) {
+        if let Err(api_error) = change.await.unwrap_or_else(|error| Err(from_control_error(&error))) {
             outcomes
                 .iter_mut()
                 .filter(|outcome| outcome.is_ok())
                 .for_each(|failed| *failed = Err(api_error.clone()));
         }
     }
-    call.did("created ACLs", outcomes.iter().flatten());
-    let result = |outcome: Result<Acl, Fault>| {
-        let (error_code, error_message) = told(outcome.map(|_| ()));
+    call.audit_change("created ACLs", outcomes.iter().flatten());
+    let result = |outcome: Result<Acl, ApiError>| {
+        let (error_code, error_message) = error_fields(outcome.map(|_| ()));
         CreationResult { error_code, error_message }
     };
-    call.answer(&Response { results: outcomes.into_iter().map(result).collect(), ..Response::default() });
+    call.respond(&Response { results: outcomes.into_iter().map(result).collect(), ..Response::default() });
     Ok(())
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use wire::ErrorCode;
 use wire::create_delegation_token::{Request, Response};
 
-use super::call::{Call, Refused};
-use super::delegation::{admit, code, parts};
-use super::errors::of_control;
+use super::call::{ApiCall, RequestError};
+use super::delegation::{check_token_access, split_principal, token_error_code};
+use super::errors::from_control_error;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::requested_change::ChangeTimeout;
 use crate::security::{TokenWish, add_token};
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.renewers.len())?;
-    let requester = call.session.who.principal.to_string();
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.renewers.len())?;
+    let requester = call.session.caller.principal.to_string();
     let spec = TokenWish {
         id: call.core.runtime.random_id().simple().to_string(),
         owner: match request.owner_principal_name {
@@ -40,35 +40,35 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             max_timestamp_ms: -1,
             ..Response::default()
         });
-    (response.principal_type, response.principal_name) = parts(&spec.owner);
+    (response.principal_type, response.principal_name) = split_principal(&spec.owner);
     (response.token_requester_principal_type, response.token_requester_principal_name) =
-        parts(&spec.requester);
-    call.answer(&response);
+        split_principal(&spec.requester);
+    call.respond(&response);
     Ok(())
 }
 
-async fn create<R: Runtime>(call: &Call<'_, R>, spec: TokenWish) -> Result<Response<'static>, ErrorCode> {
-    let (core, settings) = (call.core, admit(call)?.clone());
+async fn create<R: Runtime>(call: &ApiCall<'_, R>, spec: TokenWish) -> Result<Response<'static>, ErrorCode> {
+    let (core, settings) = (call.core, check_token_access(call)?.clone());
     if spec.owner != spec.requester {
         call.permit().user(Operation::CreateTokens, &spec.owner)?;
     }
-    if spec.renewers.iter().chain([&spec.owner]).any(|principal| parts(principal).0 != "User") {
+    if spec.renewers.iter().chain([&spec.owner]).any(|principal| split_principal(principal).0 != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
     let (hmac, now_ms) = (auth::delegation::hmac(&settings.secret_key.0, &spec.id), core.now().wall.0);
     let token = {
-        let _reservation = core.aside.place(0).await;
+        let _reservation = core.offload.acquire(0).await;
         Arc::new(core.runtime.aside(move || spec.issue(&settings, now_ms)).await)
     };
     let new = token.clone();
-    let added = core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let added = core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         match add_token(catalog.image().tokens(), &new) {
             Ok(records) => (records, Ok(())),
-            Err(refusal) => (Vec::new(), Err(code(refusal))),
+            Err(refusal) => (Vec::new(), Err(token_error_code(refusal))),
         }
     });
-    added.await.map_err(|error| of_control(&error).0)??;
-    call.did("created a delegation token", [format!("{} of {}", token.id, token.owner)]);
+    added.await.map_err(|error| from_control_error(&error).0)??;
+    call.audit_change("created a delegation token", [format!("{} of {}", token.id, token.owner)]);
     Ok(Response {
         issue_timestamp_ms: token.issued_ms,
         expiry_timestamp_ms: token.expires_ms,

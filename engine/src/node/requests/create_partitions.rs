@@ -5,55 +5,57 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::create_partitions::{Request, Response, Topic, TopicResult};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
-use super::errors::{Fault, told};
+use super::errors::{ApiError, error_fields};
 use crate::base::NodeId;
-use crate::controller::{Context, GrowTopic, grow_topics};
+use crate::controller::{ControllerContext, NewPartitions, add_partitions};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::INTERNAL_TOPICS;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::requested_change::ChangeTimeout;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let permit = call.permit();
-    let denied: Vec<Option<Fault>> = request
+    let denied: Vec<Option<ApiError>> = request
         .topics
         .iter()
-        .map(|topic| permit.topic(Operation::Alter, topic.name).err().map(errors::of_permit))
+        .map(|topic| permit.topic(Operation::Alter, topic.name).err().map(errors::authorization_failure))
         .collect();
     let allowed = request.topics.iter().zip(&denied).filter(|(_, denied)| denied.is_none());
-    let expansions: Vec<GrowTopic> = allowed.map(|(topic, _)| wanted(topic)).collect();
+    let expansions: Vec<NewPartitions> = allowed.map(|(topic, _)| parse_topic(topic)).collect();
     let catalog = call.core.catalog();
-    let added = |grown: &GrowTopic| {
+    let added = |grown: &NewPartitions| {
         usize::try_from(grown.partitions)
             .ok()?
             .checked_sub(catalog.topic(&grown.name)?.topic.partitions.len())
     };
     let partitions = if request.validate_only { 0 } else { expansions.iter().filter_map(added).sum() };
-    let outcomes: Vec<Result<(), Fault>> = if expansions.len() > TOPICS_PER_REQUEST_MAX {
+    let outcomes: Vec<Result<(), ApiError>> = if expansions.len() > TOPICS_PER_REQUEST_MAX {
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
         vec![Err((ErrorCode::PolicyViolation, message)); expansions.len()]
     } else if let Err(api_error) =
-        call.session.throttle.mutate(call.core, partitions, call.header.api_version >= 3)
+        call.session.throttle.charge_mutations(call.core, partitions, call.header.api_version >= 3)
     {
         vec![Err(api_error); expansions.len()]
     } else {
         let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, expansions.len());
-        let change =
-            call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
-                let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
-                let decision = grow_topics(context, &expansions, &INTERNAL_TOPICS, validate_only);
+        let change = call.core.change_metadata_within(
+            ChangeTimeout::from_millis(request.timeout_ms),
+            move |catalog| {
+                let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
+                let decision = add_partitions(context, &expansions, &INTERNAL_TOPICS, validate_only);
                 (decision.records, decision.replies)
-            });
+            },
+        );
         match change.await {
             Ok(replies) => {
-                replies.into_iter().map(|r| r.map_err(|e| (errors::of_refusal(&e), e.message))).collect()
+                replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
             }
-            Err(error) => vec![Err(errors::of_control(&error)); count],
+            Err(error) => vec![Err(errors::from_control_error(&error)); count],
         }
     };
     let mut outcomes = outcomes.into_iter();
@@ -65,22 +67,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.topics.iter().zip(outcomes).map(|(topic, outcome)| result(topic, outcome)).collect();
     if !request.validate_only {
         let grown = results.iter().filter(|result| !result.error_code.is_err());
-        call.did("added partitions", grown.map(|result| &*result.name));
+        call.audit_change("added partitions", grown.map(|result| &*result.name));
     }
-    call.answer(&Response { results, ..Response::default() });
+    call.respond(&Response { results, ..Response::default() });
     Ok(())
 }
 
-fn wanted(topic: &Topic<'_>) -> GrowTopic {
+fn parse_topic(topic: &Topic<'_>) -> NewPartitions {
     let nodes = |ids: &[i32]| ids.iter().map(|&id| NodeId(id)).collect();
-    GrowTopic {
+    NewPartitions {
         name: topic.name.to_owned(),
         partitions: topic.count,
         assignments: topic.assignments.as_ref().map(|all| all.iter().map(|a| nodes(&a.broker_ids)).collect()),
     }
 }
 
-fn result<'a>(topic: &Topic<'a>, outcome: Result<(), Fault>) -> TopicResult<'a> {
-    let (error_code, error_message) = told(outcome);
+fn result<'a>(topic: &Topic<'a>, outcome: Result<(), ApiError>) -> TopicResult<'a> {
+    let (error_code, error_message) = error_fields(outcome);
     TopicResult { name: Cow::Borrowed(topic.name), error_code, error_message }
 }

@@ -7,11 +7,13 @@ use uuid::Uuid;
 use wire::ErrorCode;
 use wire::create_topics::{Request, Response, Topic, TopicConfigResult, TopicResult};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
 use crate::base::NodeId;
 use crate::config::topic;
-use crate::controller::{Context, CreateTopic, CreatedTopic, Refused as ItemRefused, create_topics};
+use crate::controller::{
+    ControllerContext, ControllerError as ItemRefused, CreateTopic, CreatedTopic, create_topics,
+};
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::control::ControlError;
@@ -19,21 +21,21 @@ use crate::node::core::Core;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::requested_change::ChangeTimeout;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let permit = call.permit();
-    let can_create_any = permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
+    let can_create_any = permit.allows(Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
     let denial = |topic: &Topic<'_>| {
         if can_create_any { None } else { permit.topic(Operation::Create, topic.name).err() }
     };
     let refused = request.topics.iter().filter_map(|topic| {
-        let (code, message) = errors::of_permit(denial(topic)?);
+        let (code, message) = errors::authorization_failure(denial(topic)?);
         Some(failed(topic.name.to_owned(), code, message))
     });
     let refused: Vec<TopicResult<'_>> = refused.collect();
     let new_topics: Vec<CreateTopic> =
-        request.topics.iter().filter(|topic| denial(topic).is_none()).map(wanted).collect();
+        request.topics.iter().filter(|topic| denial(topic).is_none()).map(parse_topic).collect();
     let names: Vec<String> = new_topics.iter().map(|t| t.name.clone()).collect();
     let fail_all = |code: ErrorCode, message: &str| -> Vec<TopicResult<'static>> {
         names.iter().map(|name| failed(name.clone(), code, message.to_owned())).collect()
@@ -47,7 +49,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         let message = format!("more than {TOPICS_PER_REQUEST_MAX} topics in one request");
         fail_all(ErrorCode::PolicyViolation, &message)
     } else if let Err((code, message)) =
-        call.session.throttle.mutate(call.core, partitions, call.header.api_version >= 6)
+        call.session.throttle.charge_mutations(call.core, partitions, call.header.api_version >= 6)
     {
         fail_all(code, &message)
     } else {
@@ -60,7 +62,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         .await
         {
             Err(error) => {
-                let (code, message) = errors::of_control(&error);
+                let (code, message) = errors::from_control_error(&error);
                 fail_all(code, &message)
             }
             Ok(replies) => names
@@ -76,17 +78,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                         }
                         result
                     }
-                    Err(refused) => failed(name.clone(), errors::of_refusal(&refused), refused.message),
+                    Err(refused) => failed(name.clone(), errors::from_rejection(&refused), refused.message),
                 })
                 .collect(),
         }
     };
     if !request.validate_only {
         let succeeded = topics.iter().filter(|topic| !topic.error_code.is_err());
-        call.did("created topics", succeeded.map(|topic| &*topic.name));
+        call.audit_change("created topics", succeeded.map(|topic| &*topic.name));
     }
     topics.extend(refused);
-    call.answer(&Response { topics, ..Response::default() });
+    call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 
@@ -99,8 +101,8 @@ pub(crate) async fn create<R: Runtime>(
 ) -> Result<Vec<Result<CreatedTopic, ItemRefused>>, ControlError> {
     let cores = core.node.cores;
     let ids: Vec<Uuid> = new_topics.iter().map(|_| core.runtime.random_id()).collect();
-    core.change_within(timeout, move |catalog| {
-        let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
+    core.change_metadata_within(timeout, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let mut ids = ids.iter().copied();
         let new_id = || ids.next().expect("one ID per topic");
         let decision = create_topics(context, &new_topics, validate_only, new_id);
@@ -109,7 +111,7 @@ pub(crate) async fn create<R: Runtime>(
     .await
 }
 
-fn wanted(topic: &Topic<'_>) -> CreateTopic {
+fn parse_topic(topic: &Topic<'_>) -> CreateTopic {
     let nodes = |ids: &[i32]| ids.iter().map(|&id| NodeId(id)).collect();
     CreateTopic {
         name: topic.name.to_owned(),

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use wire::ErrorCode;
 use wire::delete_acls::{FilterResult, MatchingAcl, Request, Response};
 
-use super::acl::{Filter, permission};
-use super::call::{Call, Refused};
+use super::acl::{AclFilter, permission};
+use super::call::{ApiCall, RequestError};
 use super::describe_acls::NO_AUTHORIZER;
-use super::errors::{Fault, of_control, of_permit};
+use super::errors::{ApiError, authorization_failure, from_control_error};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
@@ -19,18 +19,18 @@ use crate::node::requested_change::ChangeTimeout;
 const DELETED_MAX: usize = 10_000;
 
 /// The limit on filters times ACLs for one request, which bounds how long the request blocks core 0.
-const LOOKS_MAX: usize = 20_000_000;
+const COMPARISONS_MAX: usize = 20_000_000;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.filters.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.filters.len())?;
     let permit = call.permit();
     let authorized = match call.core.catalog().authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
-        Some(_) => permit.cluster(Operation::Alter).map_err(of_permit),
+        Some(_) => permit.cluster(Operation::Alter).map_err(authorization_failure),
     };
     let filter = |f: &wire::delete_acls::Filter<'_>| {
-        Filter::new((
+        AclFilter::new((
             f.resource_type_filter,
             f.resource_name_filter,
             f.pattern_type_filter,
@@ -40,38 +40,38 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             f.permission_type,
         ))
     };
-    let filters: Vec<Result<Filter, Fault>> =
+    let filters: Vec<Result<AclFilter, ApiError>> =
         request.filters.iter().map(|requested| authorized.clone().and_then(|()| filter(requested))).collect();
     let requested = filters.clone();
-    let change = call.core.change_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         let existing = catalog.image().acls();
         let (mut comparisons, mut matches) = (0, 0);
-        let found = |filter: &Result<Filter, Fault>| -> Result<Vec<Acl>, Fault> {
+        let found = |filter: &Result<AclFilter, ApiError>| -> Result<Vec<Acl>, ApiError> {
             let filter = filter.as_ref().map_err(Clone::clone)?;
             let limit_error = || (ErrorCode::InvalidRequest, format!("too many filters or more than {DELETED_MAX} matching ACLs; send this filter separately or narrow it"));
             comparisons += existing.len();
-            if comparisons > LOOKS_MAX {
+            if comparisons > COMPARISONS_MAX {
                 return Err(limit_error());
             }
-            let found: Vec<&Acl> = existing.iter().filter(|acl| filter.fits(acl)).collect();
+            let found: Vec<&Acl> = existing.iter().filter(|acl| filter.matches(acl)).collect();
             matches += found.len();
             if matches > DELETED_MAX { Err(limit_error()) } else { Ok(found.into_iter().cloned().collect()) }
         };
-        let found: Vec<Result<Vec<Acl>, Fault>> = requested.iter().map(found).collect();
+        let found: Vec<Result<Vec<Acl>, ApiError>> = requested.iter().map(found).collect();
         let deleted: BTreeSet<Acl> = found.iter().flatten().flatten().cloned().collect();
         (deleted.into_iter().map(|acl| MetadataRecord::AclRemoved { acl }).collect(), found)
     });
     let outcomes = match filters.iter().any(Result::is_ok) {
-        true => change.await.unwrap_or_else(|error| vec![Err(of_control(&error)); filters.len()]),
+        true => change.await.unwrap_or_else(|error| vec![Err(from_control_error(&error)); filters.len()]),
         false => filters.into_iter().map(|refused| refused.map(|_| Vec::new())).collect(),
     };
-    call.did("deleted ACLs", outcomes.iter().flatten().flatten());
+    call.audit_change("deleted ACLs", outcomes.iter().flatten().flatten());
     let filter_results = outcomes.into_iter().map(result).collect();
-    call.answer(&Response { filter_results, ..Response::default() });
+    call.respond(&Response { filter_results, ..Response::default() });
     Ok(())
 }
 
-fn result(outcome: Result<Vec<Acl>, Fault>) -> FilterResult<'static> {
+fn result(outcome: Result<Vec<Acl>, ApiError>) -> FilterResult<'static> {
     match outcome {
         Ok(found) => {
             let matching_acls = found.into_iter().map(|acl| MatchingAcl {

@@ -5,27 +5,29 @@ use std::collections::BTreeSet;
 
 use wire::delete_groups::{GroupResult, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::group::{Answer, Ask};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.groups_names.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.groups_names.len())?;
     let mut results = Vec::with_capacity(request.groups_names.len());
     let permit = call.permit();
     // Skip duplicates, because a second deletion would report the group as not found.
     let mut seen = BTreeSet::new();
     for name in request.groups_names.iter().filter(|name| seen.insert(**name)) {
         let outcome = match permit.group(Operation::Delete, name) {
-            Ok(()) => group::ask(call.core, name, Ask::Delete { group: (*name).to_owned() }).await,
+            Ok(()) => {
+                group::call_coordinator(call.core, name, Ask::Delete { group: (*name).to_owned() }).await
+            }
             Err(code) => Err(code),
         };
         let error_code = match outcome {
-            Ok(Answer::Delete(result)) => group::code(result),
+            Ok(Answer::Delete(result)) => group::error_code(result),
             Ok(other) => unreachable!("unexpected coordinator response to DeleteGroups: {other:?}"),
             Err(code) => code,
         };
@@ -33,7 +35,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         results.push(GroupResult { group_id: Cow::Borrowed(name), error_code, error_message: None });
     }
     let deleted = results.iter().filter(|result| !result.error_code.is_err());
-    call.did("deleted groups", deleted.map(|result| &*result.group_id));
-    call.answer(&Response { results, ..Response::default() });
+    call.audit_change("deleted groups", deleted.map(|result| &*result.group_id));
+    call.respond(&Response { results, ..Response::default() });
     Ok(())
 }

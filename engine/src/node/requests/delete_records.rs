@@ -8,8 +8,8 @@ use std::time::Duration;
 use wire::ErrorCode;
 use wire::delete_records::{Partition, PartitionResult, Request, Response, Topic, TopicResult};
 
-use super::call::{Call, Pace, Refused};
-use super::{errors, named};
+use super::call::{ApiCall, RequestError, RequestPacer};
+use super::{errors, partition_lookup};
 use crate::base::{CoreId, Offset};
 use crate::config::Cleanup;
 use crate::io::Runtime;
@@ -22,11 +22,11 @@ use crate::shard::DeleteRecords;
 const HIGH_WATERMARK: i64 = -1;
 
 /// The deletions for one core, and the (topic, partition) position of each result in the response.
-type Asked = (Vec<DeleteRecords>, Vec<(usize, usize)>);
+type CoreDeletions = (Vec<DeleteRecords>, Vec<(usize, usize)>);
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     let timeout = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
     let (catalog, permit) = (call.core.catalog(), call.permit());
     // If a partition is listed more than once, only its last offset is applied, as in Kafka.
@@ -34,8 +34,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let mut last: BTreeMap<(&str, i32), &Partition> =
         listed.map(|(topic, p)| ((topic, p.partition_index), p)).collect();
     let mut topics: Vec<TopicResult<'_>> = Vec::with_capacity(request.topics.len());
-    let mut per_core: BTreeMap<CoreId, Asked> = BTreeMap::new();
-    let mut pacer = Pace::begin(call.core);
+    let mut per_core: BTreeMap<CoreId, CoreDeletions> = BTreeMap::new();
+    let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let denied = permit.topic(Operation::Delete, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -61,21 +61,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     for (core, (deletions, positions)) in per_core {
         let delete =
-            move |core: Rc<Core<R>>| async move { core.delete_everywhere(&deletions, timeout).await };
+            move |core: Rc<Core<R>>| async move { core.delete_records_on_isr(&deletions, timeout).await };
         let outcomes = call.core.call(core, delete).await;
         for ((topic, partition), outcome) in positions.into_iter().zip(outcomes) {
             let result = &mut topics[topic].partitions[partition];
             match outcome {
                 Some(Ok(log_start)) => result.low_watermark = log_start.0,
-                Some(Err(error)) => result.error_code = errors::of_delete_records(&error),
+                Some(Err(error)) => result.error_code = errors::from_delete_records_error(&error),
                 None => result.error_code = ErrorCode::RequestTimedOut,
             }
         }
     }
     topics.retain(|topic| !topic.partitions.is_empty());
     let truncated = topics.iter().filter(|topic| topic.partitions.iter().any(|p| !p.error_code.is_err()));
-    call.did("deleted records", truncated.map(|topic| &*topic.name));
-    call.answer(&Response { topics, ..Response::default() });
+    call.audit_change("deleted records", truncated.map(|topic| &*topic.name));
+    call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 
@@ -88,7 +88,8 @@ fn look_up<R: Runtime>(
     if catalog.topic(topic.name).is_some_and(|entry| entry.internal) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let (key, state) = named::find_led(core, catalog, topic.name, requested.partition_index)?;
+    let (key, state) =
+        partition_lookup::find_as_leader(core, catalog, topic.name, requested.partition_index)?;
     if catalog.topic(topic.name).is_some_and(|entry| entry.settings.cleanup == Cleanup::Compact) {
         return Err(ErrorCode::PolicyViolation);
     }

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::delete_topics::{Request, Response, TopicResult};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
 use super::permit::Permit;
 use crate::base::TopicId;
-use crate::controller::{Context, DeleteTopic, delete_topics, part_repeated};
+use crate::controller::{ControllerContext, DeleteTopic, delete_topics, split_duplicates};
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::Catalog;
@@ -21,10 +21,10 @@ use crate::node::requested_change::ChangeTimeout;
 /// The first version that can identify topics by ID.
 const VERSION_WITH_IDS: i16 = 6;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len().max(request.topic_names.len()))?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len().max(request.topic_names.len()))?;
     let mut responses = Vec::new();
     let mut deletions = Vec::with_capacity(request.topics.len().max(request.topic_names.len()));
     if version >= VERSION_WITH_IDS {
@@ -44,14 +44,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         deletions.extend(request.topic_names.iter().map(|n| DeleteTopic::Name((*n).to_owned())));
     }
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    deletions.retain(|requested| match refusal(&catalog, &permit, requested) {
+    deletions.retain(|requested| match authorization_error(&catalog, &permit, requested) {
         None => true,
         Some(refused) => {
             responses.push(refused);
             false
         }
     });
-    let (deletions, repeated) = part_repeated(catalog.image(), deletions);
+    let (deletions, repeated) = split_duplicates(catalog.image(), deletions);
     let duplicate =
         |topic| failed(topic, ErrorCode::InvalidRequest, "duplicate topic in the request".to_owned());
     responses.extend(repeated.iter().map(duplicate));
@@ -60,9 +60,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         DeleteTopic::Id(id) => catalog.topic_by_id(*id),
     });
     let partitions = found.map(|entry| entry.topic.partitions.len()).sum();
-    if let Err((code, message)) = call.session.throttle.mutate(call.core, partitions, version >= 5) {
+    if let Err((code, message)) = call.session.throttle.charge_mutations(call.core, partitions, version >= 5)
+    {
         responses.extend(deletions.iter().map(|requested| failed(requested, code, message.clone())));
-        call.answer(&Response { responses, ..Response::default() });
+        call.respond(&Response { responses, ..Response::default() });
         return Ok(());
     }
     // Split a large deletion into several metadata changes, so that the cores can do other work in between.
@@ -70,23 +71,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         responses.extend(delete(call.core, part, ChangeTimeout::from_millis(request.timeout_ms)).await);
     }
     let deleted = responses.iter().filter(|result| !result.error_code.is_err());
-    call.did("deleted topics", deleted.filter_map(|result| result.name.as_deref()));
-    call.answer(&Response { responses, ..Response::default() });
+    call.audit_change("deleted topics", deleted.filter_map(|result| result.name.as_deref()));
+    call.respond(&Response { responses, ..Response::default() });
     Ok(())
 }
 
 /// Returns an error result if the client may not delete the topic. Without DESCRIBE permission, the result contains
 /// only the name or ID that the client supplied.
-fn refusal(catalog: &Catalog, permit: &Permit, requested: &DeleteTopic) -> Option<TopicResult<'static>> {
-    if permit.is_free() || permit.sees(Operation::Delete, ResourceType::Cluster, CLUSTER_NAME) {
+fn authorization_error(
+    catalog: &Catalog,
+    permit: &Permit,
+    requested: &DeleteTopic,
+) -> Option<TopicResult<'static>> {
+    if permit.allows_all() || permit.allows(Operation::Delete, ResourceType::Cluster, CLUSTER_NAME) {
         return None;
     }
     let name = match requested {
         DeleteTopic::Name(name) => name.as_str(),
         DeleteTopic::Id(id) => &catalog.topic_by_id(*id)?.topic.name,
     };
-    let (code, message) = errors::of_permit(permit.topic(Operation::Delete, name).err()?);
-    if !permit.sees(Operation::Describe, ResourceType::Topic, name) {
+    let (code, message) = errors::authorization_failure(permit.topic(Operation::Delete, name).err()?);
+    if !permit.allows(Operation::Describe, ResourceType::Topic, name) {
         return Some(failed(requested, code, message));
     }
     Some(match catalog.topic(name) {
@@ -102,12 +107,12 @@ async fn delete<R: Runtime>(
     timeout: ChangeTimeout,
 ) -> Vec<TopicResult<'static>> {
     let (deletions, cores) = (requested.to_vec(), core.node.cores);
-    let change = core.change_within(timeout, move |catalog| {
-        let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
+    let change = core.change_metadata_within(timeout, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = delete_topics(context, &deletions);
         (decision.records, decision.replies)
     });
-    match change.await.map_err(|error| errors::of_control(&error)) {
+    match change.await.map_err(|error| errors::from_control_error(&error)) {
         Err((code, message)) => requested.iter().map(|a| failed(a, code, message.clone())).collect(),
         Ok(replies) => requested
             .iter()
@@ -118,7 +123,7 @@ async fn delete<R: Runtime>(
                     topic_id: deleted.id.0,
                     ..TopicResult::default()
                 },
-                Err(refused) => failed(requested, errors::of_refusal(&refused), refused.message),
+                Err(refused) => failed(requested, errors::from_rejection(&refused), refused.message),
             })
             .collect(),
     }

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::describe_acls::{Acl, Request, Resource, Response};
 
-use super::acl::{Filter, permission};
-use super::call::{Call, Refused};
+use super::acl::{AclFilter, permission};
+use super::call::{ApiCall, RequestError};
 use super::errors;
 use crate::io::Runtime;
 use crate::metadata::{self, Operation};
@@ -14,10 +14,10 @@ use crate::metadata::{self, Operation};
 /// The error message of the ACL APIs when authorization is disabled. It copies Kafka's text, which tools match on.
 pub(crate) const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker";
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let catalog = call.core.catalog();
-    let filter = Filter::new((
+    let filter = AclFilter::new((
         request.resource_type_filter,
         request.resource_name_filter,
         request.pattern_type_filter,
@@ -26,7 +26,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         request.operation,
         request.permission_type,
     ));
-    let authorized = call.permit().cluster(Operation::Describe).map_err(errors::of_permit);
+    let authorized = call.permit().cluster(Operation::Describe).map_err(errors::authorization_failure);
     let filter = match catalog.authorizer() {
         None => Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())),
         Some(_) => authorized.and(filter),
@@ -36,7 +36,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             let mut resources: Vec<Resource<'_>> = Vec::new();
             // Sorting makes the ACLs of each resource adjacent.
             let mut found: Vec<&metadata::Acl> =
-                catalog.image().acls().iter().filter(|acl| filter.fits(acl)).collect();
+                catalog.image().acls().iter().filter(|acl| filter.matches(acl)).collect();
             found.sort_by_key(|acl| (acl.resource_type, &acl.name, acl.pattern));
             for acl in found {
                 let (resource_type, pattern_type) = (acl.resource_type as i8, acl.pattern as i8);
@@ -66,6 +66,6 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             Response { error_code, error_message: Some(Cow::Owned(message)), ..Response::default() }
         }
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

@@ -8,21 +8,22 @@ use wire::describe_client_quotas::{
     Component, Entry, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT, Request, Response, Value,
 };
 
-use super::call::{Call, Refused};
-use super::errors::{Fault, of_permit};
+use super::call::{ApiCall, RequestError};
+use super::errors::{ApiError, authorization_failure};
 use super::quota_entity;
 use crate::io::Runtime;
 use crate::metadata::{Amount, Operation, QuotaEntity, Quoted};
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let catalog = call.core.catalog();
-    let authorized = call.permit().cluster(Operation::DescribeConfigs).map_err(of_permit);
-    let response = match authorized.and_then(|()| check(&request.components)) {
+    let authorized = call.permit().cluster(Operation::DescribeConfigs).map_err(authorization_failure);
+    let response = match authorized.and_then(|()| validate_filter(&request.components)) {
         Ok(()) => {
-            let found = catalog.image().quotas().iter().filter(|(entity, _)| fits(&request, entity));
+            let found =
+                catalog.image().quotas().iter().filter(|(entity, _)| matches_filter(&request, entity));
             let entry = |(entity, amounts): (&QuotaEntity, &BTreeMap<String, Amount>)| Entry {
-                entity: quota_entity::told(entity),
+                entity: quota_entity::to_wire(entity),
                 values: amounts
                     .iter()
                     .map(|(name, amount)| Value { key: Cow::Owned(name.clone()), value: amount.get() })
@@ -37,15 +38,15 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             ..Response::default()
         },
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 
 /// Returns whether an entity matches every filter component. A strict filter also excludes entities that have
 /// additional components.
-fn fits(request: &Request<'_>, entity: &QuotaEntity) -> bool {
+fn matches_filter(request: &Request<'_>, entity: &QuotaEntity) -> bool {
     let component_matches = |component: &Component<'_>| {
-        let part = quota_entity::part(entity, component.entity_type).and_then(Option::as_ref);
+        let part = quota_entity::component(entity, component.entity_type).and_then(Option::as_ref);
         match (component.match_type, component.r#match, part) {
             (MATCH_EXACT, Some(name), Some(Quoted::Name(entity_name))) => entity_name == name,
             (MATCH_DEFAULT, _, Some(Quoted::Default)) | (MATCH_ANY, _, Some(_)) => true,
@@ -57,7 +58,7 @@ fn fits(request: &Request<'_>, entity: &QuotaEntity) -> bool {
 }
 
 /// Rejects filters that are malformed or could never match an entity.
-fn check(components: &[Component<'_>]) -> Result<(), Fault> {
+fn validate_filter(components: &[Component<'_>]) -> Result<(), ApiError> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let mut types = BTreeSet::new();
     for component in components {

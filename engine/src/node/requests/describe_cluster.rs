@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use wire::ErrorCode;
 use wire::describe_cluster::{Broker, ENDPOINT_BROKER, ENDPOINT_CONTROLLER, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::operations;
 use crate::base::NodeId;
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::view::NodeAddress;
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request = call.decode()?;
     let catalog = call.core.catalog();
     let mut response = Response {
@@ -24,7 +24,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     };
     if request.endpoint_type == ENDPOINT_BROKER {
         let include_cores = request.ringlog_include_cores
-            && call.permit().sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+            && call.permit().allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
         let leader_counts = &if include_cores { catalog.image().leads_by_core() } else { BTreeMap::new() };
         let to_broker = |is_fenced| {
             move |b: NodeAddress| Broker {
@@ -45,9 +45,9 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         if request.include_fenced_brokers {
             response.brokers.extend(call.view().fenced(catalog.image()).into_iter().map(to_broker(true)));
         }
-        response.cluster_authorized_operations = operations::told(
+        response.cluster_authorized_operations = operations::if_requested(
             request.include_cluster_authorized_operations,
-            operations::of_cluster(&call.permit()),
+            operations::authorized_on_cluster(&call.permit()),
         );
     } else if request.endpoint_type == ENDPOINT_CONTROLLER {
         response.error_code = ErrorCode::MismatchedEndpointType;
@@ -57,6 +57,6 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
         response.error_code = ErrorCode::UnsupportedEndpointType;
         response.error_message = Some(format!("unsupported endpoint type {}", request.endpoint_type).into());
     }
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

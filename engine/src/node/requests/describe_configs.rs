@@ -9,9 +9,9 @@ use wire::describe_configs::{
     ResourceResult, Response, Synonym,
 };
 
-use super::call::{Call, Refused};
-use super::config_resource::{check_broker, may, unsupported};
-use super::errors::Fault;
+use super::call::{ApiCall, RequestError};
+use super::config_resource::{authorize, check_broker, unsupported};
+use super::errors::ApiError;
 use crate::config::{Described, own_group, topic};
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
@@ -22,17 +22,17 @@ use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 /// Once the settings in a response use this much memory, the remaining resources get an error. This fits more than
 /// 10,000 topics without documentation. The encoded response is smaller, and common clients reject one above 100 MB.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The maximum number of distinct sets of topic overrides whose descriptions are cached during one request.
-const ALIKE_MAX: usize = 64;
+const CACHE_ENTRIES_MAX: usize = 64;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.resources.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.resources.len())?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut describer =
-        Desk { core: call.core, catalog: &catalog, request: &request, alike: BTreeMap::new() };
+        ConfigDescriber { core: call.core, catalog: &catalog, request: &request, cache: BTreeMap::new() };
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     let mut results = Vec::with_capacity(request.resources.len());
@@ -42,11 +42,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             continue;
         }
         let work = call.core.begin_work();
-        let outcome = if bytes > ANSWER_BYTES_MAX {
+        let outcome = if bytes > RESPONSE_BYTES_MAX {
             let message = "response too large; request fewer resources at a time";
             Err((ErrorCode::PolicyViolation, message.to_owned()))
         } else {
-            may(&permit, Operation::DescribeConfigs, requested.resource_type, requested.resource_name)
+            authorize(&permit, Operation::DescribeConfigs, requested.resource_type, requested.resource_name)
                 .and_then(|()| describer.configs(requested))
         };
         let mut result = ResourceResult {
@@ -61,26 +61,26 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 result.error_message = Some(Cow::Owned(message));
             }
         }
-        bytes += result.configs.iter().map(bytes_of).sum::<usize>();
+        bytes += result.configs.iter().map(memory_bytes).sum::<usize>();
         results.push(result);
-        call.core.fair(work).await;
+        call.core.end_work(work).await;
     }
-    call.answer(&Response { results, ..Response::default() });
+    call.respond(&Response { results, ..Response::default() });
     Ok(())
 }
 
 /// Describes the resources of one request.
-struct Desk<'a, R: Runtime> {
+struct ConfigDescriber<'a, R: Runtime> {
     core: &'a Core<R>,
     catalog: &'a Catalog,
     request: &'a Request<'a>,
     /// Descriptions keyed by topic overrides. Most topics share one of a few sets of overrides.
-    alike: BTreeMap<&'a BTreeMap<String, String>, Vec<Config<'static>>>,
+    cache: BTreeMap<&'a BTreeMap<String, String>, Vec<Config<'static>>>,
 }
 
-impl<R: Runtime> Desk<'_, R> {
+impl<R: Runtime> ConfigDescriber<'_, R> {
     /// Returns the requested settings of a resource.
-    fn configs(&mut self, requested: &Resource<'_>) -> Result<Vec<Config<'static>>, Fault> {
+    fn configs(&mut self, requested: &Resource<'_>) -> Result<Vec<Config<'static>>, ApiError> {
         let overrides = match requested.resource_type {
             RESOURCE_TOPIC => self.catalog.topic(requested.resource_name).map(|entry| &entry.topic.configs),
             _ => None,
@@ -90,21 +90,21 @@ impl<R: Runtime> Desk<'_, R> {
             // Some clients send an empty list to request all settings.
             Some(keys) => keys.is_empty() || keys.contains(&&*config.name),
         };
-        if let Some(configs) = overrides.and_then(|overrides| self.alike.get(overrides)) {
+        if let Some(configs) = overrides.and_then(|overrides| self.cache.get(overrides)) {
             return Ok(configs.iter().filter(is_requested).cloned().collect());
         }
         let described = settings(self.core, self.catalog, requested)?;
         let configs: Vec<_> = described.into_iter().map(|d| config(d, self.request)).collect();
         let selected = configs.iter().filter(is_requested).cloned().collect();
-        if let Some(overrides) = overrides.filter(|_| self.alike.len() < ALIKE_MAX) {
-            self.alike.insert(overrides, configs);
+        if let Some(overrides) = overrides.filter(|_| self.cache.len() < CACHE_ENTRIES_MAX) {
+            self.cache.insert(overrides, configs);
         }
         Ok(selected)
     }
 }
 
 /// Estimates the memory used by a setting's description.
-fn bytes_of(config: &Config<'_>) -> usize {
+fn memory_bytes(config: &Config<'_>) -> usize {
     let text = |text: &Option<Cow<'_, str>>| text.as_ref().map_or(0, |text| text.len());
     let synonym = |s: &Synonym<'_>| size_of::<Synonym<'_>>() + s.name.len() + text(&s.value);
     let synonyms = config.synonyms.iter().map(synonym).sum::<usize>();
@@ -115,7 +115,7 @@ fn settings<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
     requested: &Resource<'_>,
-) -> Result<Vec<Described>, Fault> {
+) -> Result<Vec<Described>, ApiError> {
     let name = requested.resource_name;
     match requested.resource_type {
         RESOURCE_TOPIC => {
@@ -127,7 +127,7 @@ fn settings<R: Runtime>(
                 }
             }
         }
-        RESOURCE_BROKER if name.is_empty() => Ok(of_all_brokers(core, catalog)),
+        RESOURCE_BROKER if name.is_empty() => Ok(cluster_defaults(core, catalog)),
         RESOURCE_BROKER => check_broker(name, &core.node).map(|_| catalog.broker().describe()),
         // Log levels are fixed at startup, so there are no loggers to list.
         RESOURCE_BROKER_LOGGER => check_broker(name, &core.node).map(|_| Vec::new()),
@@ -145,7 +145,7 @@ fn settings<R: Runtime>(
 }
 
 /// Describes only the cluster-wide broker defaults that were set dynamically.
-fn of_all_brokers<R: Runtime>(core: &Core<R>, catalog: &Catalog) -> Vec<Described> {
+fn cluster_defaults<R: Runtime>(core: &Core<R>, catalog: &Catalog) -> Vec<Described> {
     let empty = BTreeMap::new();
     let set = catalog.image().configs(ConfigResource::AllBrokers).unwrap_or(&empty);
     let Ok(settings) = core.node.settings.with_dynamic(set, &empty) else { return Vec::new() };

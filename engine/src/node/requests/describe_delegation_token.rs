@@ -5,20 +5,20 @@ use std::collections::BTreeSet;
 
 use wire::describe_delegation_token::{Renewer, Request, Response, Token};
 
-use super::call::{Call, Pace, Refused};
-use super::delegation::{admit, parts};
+use super::call::{ApiCall, RequestError, RequestPacer};
+use super::delegation::{check_token_access, split_principal};
 use crate::io::Runtime;
 use crate::metadata::{DelegationToken, Operation, ResourceType};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::security::live_hmac;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.owners.as_ref().map_or(0, Vec::len))?;
-    let settings = match admit(&call) {
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.owners.as_ref().map_or(0, Vec::len))?;
+    let settings = match check_token_access(&call) {
         Ok(settings) => settings,
         Err(error_code) => {
-            call.answer(&Response { error_code, ..Response::default() });
+            call.respond(&Response { error_code, ..Response::default() });
             return Ok(());
         }
     };
@@ -26,27 +26,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         .owners
         .map(|all| all.iter().map(|o| format!("{}:{}", o.principal_type, o.principal_name)).collect());
     let (catalog, permit, now_ms) = (call.core.catalog(), call.permit(), call.core.now().wall.0);
-    let (mut tokens, mut pacer) = (Vec::new(), Pace::begin(call.core));
+    let (mut tokens, mut pacer) = (Vec::new(), RequestPacer::begin(call.core));
     for token in catalog.image().tokens().values() {
         let principals = || token.renewers.iter().chain([&token.owner, &token.requester]);
         let is_requested = requested
             .as_ref()
             .is_none_or(|requested| principals().any(|principal| requested.contains(principal)));
-        let authorized = principals().any(|principal| **principal == *call.session.who.principal)
-            || permit.sees(Operation::Describe, ResourceType::DelegationToken, &token.id)
-            || permit.sees(Operation::DescribeTokens, ResourceType::User, &token.owner);
+        let authorized = principals().any(|principal| **principal == *call.session.caller.principal)
+            || permit.allows(Operation::Describe, ResourceType::DelegationToken, &token.id)
+            || permit.allows(Operation::DescribeTokens, ResourceType::User, &token.owner);
         if is_requested && authorized {
-            tokens.extend(live_hmac(token, settings, now_ms).map(|hmac| told(token, hmac)));
+            tokens.extend(live_hmac(token, settings, now_ms).map(|hmac| to_wire(token, hmac)));
         }
         pacer.step().await;
     }
-    call.answer(&Response { tokens, ..Response::default() });
+    call.respond(&Response { tokens, ..Response::default() });
     Ok(())
 }
 
-fn told(token: &DelegationToken, hmac: Vec<u8>) -> Token<'_> {
-    let (principal_type, principal_name) = parts(&token.owner);
-    let (token_requester_principal_type, token_requester_principal_name) = parts(&token.requester);
+fn to_wire(token: &DelegationToken, hmac: Vec<u8>) -> Token<'_> {
+    let (principal_type, principal_name) = split_principal(&token.owner);
+    let (token_requester_principal_type, token_requester_principal_name) = split_principal(&token.requester);
     let renewer = |(principal_type, principal_name)| Renewer { principal_type, principal_name };
     Token {
         principal_type,
@@ -58,6 +58,6 @@ fn told(token: &DelegationToken, hmac: Vec<u8>) -> Token<'_> {
         max_timestamp: token.expires_ms_max,
         token_id: token.id.as_str().into(),
         hmac: hmac.into(),
-        renewers: token.renewers.iter().map(|principal| renewer(parts(principal))).collect(),
+        renewers: token.renewers.iter().map(|principal| renewer(split_principal(principal))).collect(),
     }
 }

@@ -6,25 +6,25 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::describe_groups::{DescribedGroup, DescribedMember, Request, Response};
 
-use super::call::{Call, Refused};
-use super::group::{Place, Told};
+use super::call::{ApiCall, RequestError};
+use super::group::{CoordinatorLocation, GroupResponseBudget};
 use super::{group, operations};
 use crate::group::Described;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
-use crate::node::coordinators::host::Unready;
+use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
     let permit = call.permit();
     let mut groups = Vec::with_capacity(request.groups.len());
-    let mut budget = Told::default();
+    let mut budget = GroupResponseBudget::default();
     for name in &request.groups {
-        if !budget.is_new(name) {
+        if !budget.insert(name) {
             continue;
         }
         let failed = |error_code| DescribedGroup {
@@ -43,25 +43,29 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         let mut group = match describe(call.core, name).await {
             Ok(Some(described)) => {
                 budget.bytes += described.bytes();
-                of(described)
+                to_wire(described)
             }
             Ok(None) => missing(name, version),
-            Err(unready) => failed(group::of_unready(unready)),
+            Err(unready) => failed(group::from_unavailable(unready)),
         };
         if !group.error_code.is_err() {
             let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
-            group.authorized_operations = operations::told(request.include_authorized_operations, authorized);
+            group.authorized_operations =
+                operations::if_requested(request.include_authorized_operations, authorized);
         }
         groups.push(group);
     }
-    call.answer(&Response { groups, ..Response::default() });
+    call.respond(&Response { groups, ..Response::default() });
     Ok(())
 }
 
-async fn describe<R: Runtime>(core: &Rc<Core<R>>, name: &str) -> Result<Option<Described>, Unready> {
-    let Place { partition, core: owner } = group::coordinator_of(core, name)?;
+async fn describe<R: Runtime>(
+    core: &Rc<Core<R>>,
+    name: &str,
+) -> Result<Option<Described>, CoordinatorNotReady> {
+    let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
-    core.call(owner, move |core| async move { core.group_described(partition, &name) }).await
+    core.call(owner, move |core| async move { core.describe_local_group(partition, &name) }).await
 }
 
 /// Describes an unknown group as `Dead`. From version 6 it also gets GROUP_ID_NOT_FOUND (KIP-1043).
@@ -76,7 +80,7 @@ fn missing(name: &str, version: i16) -> DescribedGroup<'_> {
     }
 }
 
-fn of(described: Described) -> DescribedGroup<'static> {
+fn to_wire(described: Described) -> DescribedGroup<'static> {
     let members = described.members.into_iter().map(|m| DescribedMember {
         member_id: Cow::Owned(m.id),
         group_instance_id: m.instance.map(Cow::Owned),

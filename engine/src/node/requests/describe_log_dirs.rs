@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::ErrorCode;
 use wire::describe_log_dirs::{DirPartition, DirTopic, LogDir, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use crate::base::{CoreId, PartitionKey};
 use crate::controller::is_cordoned;
 use crate::io::Runtime;
@@ -15,23 +15,23 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 
 /// The (topic, partition) position of a result in the response.
-type Line = (usize, usize);
+type ResultPosition = (usize, usize);
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().flatten().map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(request.topics.iter().flatten().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Describe) {
-        call.answer(&Response { error_code: code, ..Response::default() });
+        call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
     let catalog = call.core.catalog();
     let mut topics: Vec<DirTopic<'_>> = Vec::new();
-    let mut per_core: BTreeMap<CoreId, Vec<(PartitionKey, Line)>> = BTreeMap::new();
+    let mut per_core: BTreeMap<CoreId, Vec<(PartitionKey, ResultPosition)>> = BTreeMap::new();
     match &request.topics {
         None => {
             for topic in catalog.image().topics() {
                 let all = 0..topic.partitions.len() as i32;
-                add(call.core, &catalog, &topic.name, all, &mut topics, &mut per_core);
+                add_topic(call.core, &catalog, &topic.name, all, &mut topics, &mut per_core);
             }
         }
         Some(requested) => {
@@ -39,7 +39,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             let mut seen = BTreeSet::new();
             for topic in requested {
                 let unique = topic.partitions.iter().copied().filter(|&p| seen.insert((topic.topic, p)));
-                add(call.core, &catalog, topic.topic, unique, &mut topics, &mut per_core);
+                add_topic(call.core, &catalog, topic.topic, unique, &mut topics, &mut per_core);
             }
         }
     }
@@ -67,24 +67,24 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         topics.retain(|t| !t.partitions.is_empty());
         LogDir { log_dir, topics, total_bytes, usable_bytes, is_cordoned, ..LogDir::default() }
     };
-    call.answer(&Response { results: vec![result], ..Response::default() });
+    call.respond(&Response { results: vec![result], ..Response::default() });
     Ok(())
 }
 
 /// Adds a result for each of the given partitions that exists and has a replica on this broker.
-fn add<R: Runtime>(
+fn add_topic<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
     name: &str,
     indexes: impl Iterator<Item = i32>,
     topics: &mut Vec<DirTopic<'_>>,
-    per_core: &mut BTreeMap<CoreId, Vec<(PartitionKey, Line)>>,
+    per_core: &mut BTreeMap<CoreId, Vec<(PartitionKey, ResultPosition)>>,
 ) {
     let Some(entry) = catalog.topic(name) else { return };
     let mut partitions = Vec::new();
     for index in indexes {
         let state = usize::try_from(index).ok().and_then(|i| entry.topic.partitions.get(i));
-        let Some(state) = state.filter(|state| core.node.holds(state)) else { continue };
+        let Some(state) = state.filter(|state| core.node.has_replica(state)) else { continue };
         let key = PartitionKey { topic: entry.topic.id, index };
         per_core.entry(core.node.core_of(state)).or_default().push((key, (topics.len(), partitions.len())));
         partitions.push(DirPartition { partition_index: index, ..DirPartition::default() });
@@ -94,9 +94,12 @@ fn add<R: Runtime>(
 
 /// Returns the size and offset lag of partitions on this core, and whether the core's journal has failed. A partition
 /// that was deleted in the meantime has size 0.
-fn measure<R: Runtime>(core: &Core<R>, positions: &[(PartitionKey, Line)]) -> (Vec<(Line, u64, i64)>, bool) {
-    let measure_partition = |&(key, position): &(PartitionKey, Line)| {
-        let lag = core.shard.replica_ends(key).map_or(0, |ends| core.replicas.lag(key, ends.log_end));
+fn measure<R: Runtime>(
+    core: &Core<R>,
+    positions: &[(PartitionKey, ResultPosition)],
+) -> (Vec<(ResultPosition, u64, i64)>, bool) {
+    let measure_partition = |&(key, position): &(PartitionKey, ResultPosition)| {
+        let lag = core.shard.replica_offsets(key).map_or(0, |ends| core.replicas.lag(key, ends.log_end));
         (position, core.shard.log_bytes(key).unwrap_or(0), lag)
     };
     (positions.iter().map(measure_partition).collect(), core.shard.is_offline())

@@ -6,21 +6,21 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::describe_producers::{PartitionResult, ProducerState, Request, Response, TopicResult};
 
-use super::call::{Call, Refused};
-use super::{errors, named};
+use super::call::{ApiCall, RequestError};
+use super::{errors, partition_lookup};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
-use crate::node::limits::PRODUCERS_PER_ANSWER_MAX;
+use crate::node::limits::PRODUCERS_PER_RESPONSE_MAX;
 use crate::shard::ProducerView;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().map(|t| t.partition_indexes.len()))?;
+    RequestError::check_item_counts(request.topics.iter().map(|t| t.partition_indexes.len()))?;
     let core = call.core.clone();
     let (catalog, permit) = (core.catalog(), call.permit());
-    let mut remaining = PRODUCERS_PER_ANSWER_MAX;
+    let mut remaining = PRODUCERS_PER_RESPONSE_MAX;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let denied = permit.topic(Operation::Read, topic.name).err();
@@ -35,7 +35,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
     }
-    call.answer(&Response { topics, ..Response::default() });
+    call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 
@@ -47,7 +47,7 @@ async fn describe<R: Runtime>(
     remaining: &mut usize,
 ) -> PartitionResult<'static> {
     let mut result = PartitionResult { partition_index: index, ..PartitionResult::default() };
-    match named::find_led(core, catalog, topic, index) {
+    match partition_lookup::find_as_leader(core, catalog, topic, index) {
         Err(code) => result.error_code = code,
         Ok(_) if *remaining == 0 => {
             result.error_code = ErrorCode::InvalidRequest;
@@ -61,7 +61,7 @@ async fn describe<R: Runtime>(
                     *remaining = remaining.saturating_sub(producers.len());
                     result.active_producers = producers.iter().map(state_of).collect();
                 }
-                Err(error) => result.error_code = errors::of_fetch(&error),
+                Err(error) => result.error_code = errors::from_fetch_error(&error),
             }
         }
     }

@@ -8,21 +8,21 @@ use uuid::Uuid;
 use wire::ErrorCode;
 use wire::describe_quorum::{Listener, Node, PartitionResult, ReplicaState, Request, Response, TopicResult};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Operation;
-use crate::node::cluster::word::Described;
+use crate::node::cluster::rpc_message::QuorumDescription;
 use crate::node::core::Core;
 
 /// Kafka's name for the single-partition metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Describe) {
-        call.answer(&Response { error_code: code, ..Response::default() });
+        call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
     let query = |core: Rc<Core<R>>| core.describe_quorum();
@@ -44,7 +44,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let directory =
         |node: NodeId| catalog.image().session(node).map_or(Uuid::nil(), |session| session.directory);
-    let described = |partition_index, (leader, quorum): &(NodeId, Described)| PartitionResult {
+    let described = |partition_index, (leader, quorum): &(NodeId, QuorumDescription)| PartitionResult {
         partition_index,
         leader_id: leader.0,
         leader_epoch: i32::try_from(quorum.term).unwrap_or(i32::MAX),
@@ -94,6 +94,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }],
     }));
     let response = Response { topics: topics.collect(), nodes, ..Response::default() };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

@@ -6,24 +6,24 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::describe_topic_partitions::{Cursor, Partition, Request, Response, Topic};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::operations;
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
-use crate::node::view::View;
+use crate::node::view::ListenerView;
 
 /// The maximum number of partitions per page, matching Kafka's default.
 const PAGE_MAX: usize = 2000;
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.topics.len())?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let mut names: Vec<&str> = if request.topics.is_empty() {
-        let is_visible = |name: &&str| permit.sees(Operation::Describe, ResourceType::Topic, name);
+        let is_visible = |name: &&str| permit.allows(Operation::Describe, ResourceType::Topic, name);
         catalog.topics().map(|e| e.topic.name.as_str()).filter(is_visible).collect()
     } else {
         request.topics.iter().map(|t| t.name).collect()
@@ -43,7 +43,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             ..Topic::default()
         };
         let topics = request.topics.iter().map(|t| invalid(t.name)).collect();
-        call.answer(&Response { topics, ..Response::default() });
+        call.respond(&Response { topics, ..Response::default() });
         return Ok(());
     }
     let (first, mut from) = match &request.cursor {
@@ -87,7 +87,7 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             break;
         }
     }
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 
@@ -114,7 +114,7 @@ fn unknown(name: &str, operations: i32) -> Topic<'static> {
 fn page(
     catalog: &Catalog,
     entry: &Rc<TopicEntry>,
-    view: View<'_>,
+    view: ListenerView<'_>,
     from: usize,
     limit: usize,
 ) -> Vec<Partition> {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::describe_transactions::{Request, Response, Topic, TransactionState};
 
-use super::call::{Call, Pace, Refused};
+use super::call::{ApiCall, RequestError, RequestPacer};
 use super::group;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
@@ -13,10 +13,11 @@ use crate::node::catalog::TRANSACTIONS_TOPIC;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::txn::Transaction;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.transactional_ids.len())?;
-    let (mut transaction_states, mut pacer, permit) = (Vec::new(), Pace::begin(call.core), call.permit());
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.transactional_ids.len())?;
+    let (mut transaction_states, mut pacer, permit) =
+        (Vec::new(), RequestPacer::begin(call.core), call.permit());
     for &id in &request.transactional_ids {
         pacer.step().await;
         let described = match permit.transactional_id(Operation::Describe, id) {
@@ -28,18 +29,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Ok(transaction) => {
                 let mut state = TransactionState { transactional_id, ..state(&transaction) };
                 let is_visible =
-                    |topic: &Topic<'_>| permit.sees(Operation::Describe, ResourceType::Topic, &topic.topic);
+                    |topic: &Topic<'_>| permit.allows(Operation::Describe, ResourceType::Topic, &topic.topic);
                 state.topics.retain(is_visible);
                 state
             }
             Err(error_code) => TransactionState { error_code, transactional_id, ..Default::default() },
         });
     }
-    call.answer(&Response { transaction_states, ..Response::default() });
+    call.respond(&Response { transaction_states, ..Response::default() });
     Ok(())
 }
 
-async fn describe<R: Runtime>(call: &Call<'_, R>, id: &str) -> Result<Transaction, ErrorCode> {
+async fn describe<R: Runtime>(call: &ApiCall<'_, R>, id: &str) -> Result<Transaction, ErrorCode> {
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -47,8 +48,9 @@ async fn describe<R: Runtime>(call: &Call<'_, R>, id: &str) -> Result<Transactio
         return Err(ErrorCode::TransactionalIdNotFound);
     }
     let name = id.to_owned();
-    let lookup = call.core.look_at_transaction(id, move |coordinator| coordinator.describe(&name).cloned());
-    lookup.await.map_err(group::of_unready)?.1.ok_or(ErrorCode::TransactionalIdNotFound)
+    let lookup =
+        call.core.inspect_txn_coordinator(id, move |coordinator| coordinator.describe(&name).cloned());
+    lookup.await.map_err(group::from_unavailable)?.1.ok_or(ErrorCode::TransactionalIdNotFound)
 }
 
 fn state(transaction: &Transaction) -> TransactionState<'static> {

@@ -7,18 +7,18 @@ use auth::scram::Hash;
 use wire::ErrorCode;
 use wire::describe_user_scram_credentials::{CredentialInfo, Request, Response, UserResult};
 
-use super::call::{Call, Refused};
-use super::errors::{of_permit, told};
+use super::call::{ApiCall, RequestError};
+use super::errors::{authorization_failure, error_fields};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.users.as_ref().map_or(0, Vec::len))?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.users.as_ref().map_or(0, Vec::len))?;
     if let Err(code) = call.permit().cluster(Operation::Describe) {
-        let (error_code, error_message) = told(Err(of_permit(code)));
-        call.answer(&Response { error_code, error_message, ..Response::default() });
+        let (error_code, error_message) = error_fields(Err(authorization_failure(code)));
+        call.respond(&Response { error_code, error_message, ..Response::default() });
         return Ok(());
     }
     let catalog = call.core.catalog();
@@ -60,6 +60,6 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
             }
         }
     });
-    call.answer(&Response { results: results.collect(), ..Response::default() });
+    call.respond(&Response { results: results.collect(), ..Response::default() });
     Ok(())
 }

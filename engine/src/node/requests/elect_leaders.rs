@@ -11,11 +11,11 @@ use std::sync::Arc;
 use wire::ErrorCode;
 use wire::elect_leaders::{PartitionResult, Request, Response, TopicResult};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
-use super::errors::{Fault, told};
+use super::errors::{ApiError, error_fields};
 use crate::base::CoreId;
-use crate::controller::{self, Context, elect_preferred};
+use crate::controller::{self, ControllerContext, elect_preferred};
 use crate::io::Runtime;
 use crate::metadata::{Operation, Topic};
 use crate::node::control::ControlError;
@@ -25,9 +25,9 @@ use crate::node::requested_change::{ChangeTimeout, run_within};
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
         // Version 0 has no top-level error code, so each partition carries the error too.
         let denied = |&partition_id| PartitionResult { partition_id, error_code: code, error_message: None };
@@ -35,7 +35,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             topic: Cow::Borrowed(requested.topic),
             partition_result: requested.partitions.iter().map(denied).collect(),
         });
-        call.answer(&Response {
+        call.respond(&Response {
             error_code: code,
             replica_election_results: results.collect(),
             ..Response::default()
@@ -46,7 +46,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let mut response = Response::default();
     if ![PREFERRED, UNCLEAN].contains(&request.election_type) {
         response.error_code = ErrorCode::InvalidRequest;
-        call.answer(&response);
+        call.respond(&response);
         return Ok(());
     }
     let is_for_all = request.topic_partitions.is_none();
@@ -65,23 +65,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let decided = match request.election_type {
         UNCLEAN => {
-            let elect = move |core: Rc<Core<R>>, deadline| core.elect_whoever_is_left(requested, deadline);
+            let elect = move |core: Rc<Core<R>>, deadline| core.elect_unclean_on_request(requested, deadline);
             call.core.call(CoreId(0), move |core| run_within(core, timeout, elect)).await
         }
         _ => elect(&call, requested, timeout).await,
     };
-    let outcomes: Vec<Result<(), Fault>> = match decided {
+    let outcomes: Vec<Result<(), ApiError>> = match decided {
         Ok(replies) => {
-            replies.into_iter().map(|r| r.map_err(|e| (errors::of_refusal(&e), e.message))).collect()
+            replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
         }
-        Err(error) => vec![Err(errors::of_control(&error)); count],
+        Err(error) => vec![Err(errors::from_control_error(&error)); count],
     };
     let elected = topics.iter().flat_map(expand).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
-    call.did("elected leaders", elected.map(|((topic, index), _)| format!("{topic}-{index}")));
+    call.audit_change("elected leaders", elected.map(|((topic, index), _)| format!("{topic}-{index}")));
     let mut outcomes = outcomes.into_iter();
     let results = topics.iter().map(|(topic, indexes)| {
         let partitions = indexes.iter().zip(&mut outcomes).map(|(index, outcome)| {
-            let (error_code, error_message) = told(outcome);
+            let (error_code, error_message) = error_fields(outcome);
             PartitionResult { partition_id: *index, error_code, error_message }
         });
         // A request for all partitions omits those that need no election, but still lists their topics.
@@ -93,18 +93,18 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     });
     response.replica_election_results = results.collect();
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 
 async fn elect<R: Runtime>(
-    call: &Call<'_, R>,
+    call: &ApiCall<'_, R>,
     requested: Vec<(Arc<str>, i32)>,
     timeout: ChangeTimeout,
-) -> Result<Vec<Result<(), controller::Refused>>, ControlError> {
+) -> Result<Vec<Result<(), controller::ControllerError>>, ControlError> {
     let cores = call.core.node.cores;
-    let change = call.core.change_within(timeout, move |catalog| {
-        let context = Context { image: catalog.image(), settings: catalog.broker(), cores };
+    let change = call.core.change_metadata_within(timeout, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = elect_preferred(context, &requested);
         (decision.records, decision.replies)
     });

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use wire::ErrorCode;
 
-use crate::controller::{Refused, Why};
+use crate::controller::{ControllerError, ControllerErrorKind};
 use crate::fetch::SessionError;
 use crate::log::producers::ProducerError;
 use crate::node::control::ControlError;
@@ -12,10 +12,10 @@ use crate::record::{BatchError, Blame};
 use crate::shard::{AppendError, DeleteRecordsError, FetchError};
 
 /// A Kafka error code with a human-readable message.
-pub(crate) type Fault = (ErrorCode, String);
+pub(crate) type ApiError = (ErrorCode, String);
 
 /// Returns the error code for a batch that failed validation.
-pub(crate) fn of_batch(error: &BatchError) -> ErrorCode {
+pub(crate) fn from_batch_error(error: &BatchError) -> ErrorCode {
     match error.blame() {
         Blame::Corrupt => ErrorCode::CorruptMessage,
         Blame::InvalidRecord => ErrorCode::InvalidRecord,
@@ -28,19 +28,21 @@ pub(crate) fn of_batch(error: &BatchError) -> ErrorCode {
 }
 
 /// Returns the error code for a failed append.
-pub(crate) fn of_append(error: &AppendError) -> ErrorCode {
+pub(crate) fn from_append_error(error: &AppendError) -> ErrorCode {
     match error {
         // The partition was removed while the request was in flight.
         AppendError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         AppendError::Moved => ErrorCode::NotLeaderOrFollower,
-        AppendError::Offline | AppendError::NoSpace | AppendError::NoRoom => ErrorCode::KafkaStorageError,
-        AppendError::NotLeader | AppendError::NotNext => ErrorCode::NotLeaderOrFollower,
+        AppendError::Offline | AppendError::NoSpace | AppendError::Backpressure => {
+            ErrorCode::KafkaStorageError
+        }
+        AppendError::NotLeader | AppendError::NonContiguous => ErrorCode::NotLeaderOrFollower,
         AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
-        AppendError::Producer(error) => of_producer(error),
+        AppendError::Producer(error) => from_producer_error(error),
     }
 }
 
-fn of_producer(error: &ProducerError) -> ErrorCode {
+fn from_producer_error(error: &ProducerError) -> ErrorCode {
     match error {
         ProducerError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
         ProducerError::Old { .. } => ErrorCode::DuplicateSequenceNumber,
@@ -54,20 +56,20 @@ fn of_producer(error: &ProducerError) -> ErrorCode {
 }
 
 /// Returns the error code for a failed read.
-pub(crate) fn of_fetch(error: &FetchError) -> ErrorCode {
+pub(crate) fn from_fetch_error(error: &FetchError) -> ErrorCode {
     match error {
         FetchError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         FetchError::Moved => ErrorCode::NotLeaderOrFollower,
         FetchError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
-        FetchError::Unsettled => ErrorCode::OffsetNotAvailable,
+        FetchError::HighWatermarkUnknown => ErrorCode::OffsetNotAvailable,
         FetchError::Disk(_) | FetchError::Repairing(_) => ErrorCode::KafkaStorageError,
-        FetchError::Fenced(range) if !range.cause.is_lasting() => ErrorCode::KafkaStorageError,
-        FetchError::Damaged(_) | FetchError::Fenced(_) => ErrorCode::CorruptMessage,
+        FetchError::Quarantined(range) if !range.cause.is_lasting() => ErrorCode::KafkaStorageError,
+        FetchError::Corrupt(_) | FetchError::Quarantined(_) => ErrorCode::CorruptMessage,
     }
 }
 
 /// Returns the error code for a failed record deletion.
-pub(crate) fn of_delete_records(error: &DeleteRecordsError) -> ErrorCode {
+pub(crate) fn from_delete_records_error(error: &DeleteRecordsError) -> ErrorCode {
     match error {
         DeleteRecordsError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         DeleteRecordsError::Moved => ErrorCode::NotLeaderOrFollower,
@@ -77,7 +79,7 @@ pub(crate) fn of_delete_records(error: &DeleteRecordsError) -> ErrorCode {
 }
 
 /// Returns the error code for a request that does not match its fetch session.
-pub(crate) fn of_session(error: &SessionError) -> ErrorCode {
+pub(crate) fn from_session_error(error: &SessionError) -> ErrorCode {
     match error {
         SessionError::NotFound { .. } => ErrorCode::FetchSessionIdNotFound,
         SessionError::Epoch { .. } => ErrorCode::InvalidFetchSessionEpoch,
@@ -86,35 +88,35 @@ pub(crate) fn of_session(error: &SessionError) -> ErrorCode {
 }
 
 /// Returns the error code for a change that the controller rejected.
-pub(crate) fn of_refusal(rejection: &Refused) -> ErrorCode {
-    match rejection.why {
-        Why::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
-        Why::UnknownTopicId => ErrorCode::UnknownTopicId,
-        Why::InvalidTopic => ErrorCode::InvalidTopicException,
-        Why::TopicAlreadyExists => ErrorCode::TopicAlreadyExists,
-        Why::InvalidPartitions => ErrorCode::InvalidPartitions,
-        Why::InvalidReplicationFactor => ErrorCode::InvalidReplicationFactor,
-        Why::InvalidReplicaAssignment => ErrorCode::InvalidReplicaAssignment,
-        Why::InvalidConfig => ErrorCode::InvalidConfig,
-        Why::InvalidRequest => ErrorCode::InvalidRequest,
-        Why::PolicyViolation => ErrorCode::PolicyViolation,
-        Why::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
-        Why::NoReassignmentInProgress => ErrorCode::NoReassignmentInProgress,
-        Why::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
-        Why::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
-        Why::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,
-        Why::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
+pub(crate) fn from_rejection(rejection: &ControllerError) -> ErrorCode {
+    match rejection.kind {
+        ControllerErrorKind::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
+        ControllerErrorKind::UnknownTopicId => ErrorCode::UnknownTopicId,
+        ControllerErrorKind::InvalidTopic => ErrorCode::InvalidTopicException,
+        ControllerErrorKind::TopicAlreadyExists => ErrorCode::TopicAlreadyExists,
+        ControllerErrorKind::InvalidPartitions => ErrorCode::InvalidPartitions,
+        ControllerErrorKind::InvalidReplicationFactor => ErrorCode::InvalidReplicationFactor,
+        ControllerErrorKind::InvalidReplicaAssignment => ErrorCode::InvalidReplicaAssignment,
+        ControllerErrorKind::InvalidConfig => ErrorCode::InvalidConfig,
+        ControllerErrorKind::InvalidRequest => ErrorCode::InvalidRequest,
+        ControllerErrorKind::PolicyViolation => ErrorCode::PolicyViolation,
+        ControllerErrorKind::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
+        ControllerErrorKind::NoReassignmentInProgress => ErrorCode::NoReassignmentInProgress,
+        ControllerErrorKind::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
+        ControllerErrorKind::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
+        ControllerErrorKind::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,
+        ControllerErrorKind::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
     }
 }
 
 /// Returns the error code and message for a metadata change that failed to commit. Also logs the failure, unless the
 /// data directory was lost, which is logged once elsewhere.
-pub(crate) fn of_control(error: &ControlError) -> (ErrorCode, String) {
-    if !matches!(error, ControlError::Lost(_)) {
+pub(crate) fn from_control_error(error: &ControlError) -> (ErrorCode, String) {
+    if !matches!(error, ControlError::DirectoryLost(_)) {
         tracing::error!(%error, "failed to commit a cluster metadata change");
     }
     let code = match error {
-        ControlError::TimedOut | ControlError::NoLeader | ControlError::Overtaken | ControlError::InDoubt => {
+        ControlError::TimedOut | ControlError::NoLeader | ControlError::Conflict | ControlError::InDoubt => {
             ErrorCode::RequestTimedOut
         }
         _ => ErrorCode::KafkaStorageError,
@@ -123,7 +125,7 @@ pub(crate) fn of_control(error: &ControlError) -> (ErrorCode, String) {
 }
 
 /// Pairs an authorization error code with Kafka's message for it.
-pub(crate) fn of_permit(code: ErrorCode) -> Fault {
+pub(crate) fn authorization_failure(code: ErrorCode) -> ApiError {
     let message = match code {
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
@@ -135,7 +137,7 @@ pub(crate) fn of_permit(code: ErrorCode) -> Fault {
 }
 
 /// Converts a result to the `error_code` and `error_message` fields of a response.
-pub(crate) fn told(outcome: Result<(), Fault>) -> (ErrorCode, Option<Cow<'static, str>>) {
+pub(crate) fn error_fields(outcome: Result<(), ApiError>) -> (ErrorCode, Option<Cow<'static, str>>) {
     match outcome {
         Ok(()) => (ErrorCode::None, None),
         Err((code, message)) => (code, Some(Cow::Owned(message))),

@@ -2,16 +2,17 @@
 
 use wire::expire_delegation_token::{Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::delegation;
 use crate::io::Runtime;
 use crate::security::TokenChange;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let expiry =
-        delegation::change(&call, request.hmac, TokenChange::Expire(request.expiry_time_period_ms)).await;
-    call.answer(&Response {
+        delegation::change_expiry(&call, request.hmac, TokenChange::Expire(request.expiry_time_period_ms))
+            .await;
+    call.respond(&Response {
         error_code: expiry.err().unwrap_or_default(),
         expiry_timestamp_ms: expiry.unwrap_or(-1),
         ..Response::default()

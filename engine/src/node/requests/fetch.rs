@@ -14,20 +14,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use wire::fetch::Request;
 
-use super::call::{Call, Refused};
-use super::fetch_footing::Footing;
-use super::fetch_plan::{FetchScratch, Want};
-use super::fetch_reader::Reader;
-use super::{fetch_answer, fetch_plan, fetch_session};
+use super::call::{ApiCall, RequestError};
+use super::fetch_plan::{FetchScratch, FetchTarget};
+use super::fetch_reader::FetchReader;
+use super::fetch_session_mode::FetchSessionMode;
+use super::{fetch_plan, fetch_response, fetch_session};
 use crate::base::{CoreId, Instant};
 use crate::io::Runtime;
-use crate::node::connection::leases::{Held, LeaseGuard};
-use crate::node::connection::piece::Piece;
+use crate::node::connection::leases::{LeaseGuard, ResponseLeases};
+use crate::node::connection::piece::RecordBytes;
 use crate::node::core::Core;
-use crate::node::limits::WATCHED_MAX;
+use crate::node::limits::WATCHED_PARTITIONS_MAX;
 use crate::node::measure::stages::Stage;
-use crate::node::reads::collect::Manner;
-use crate::node::reads::want::Gave;
+use crate::node::reads::collect::FetchReadOptions;
+use crate::node::reads::types::PartitionReadResult;
 use crate::security::Quota;
 use crate::shard::{FetchError, Isolation};
 
@@ -35,46 +35,48 @@ use crate::shard::{FetchError, Isolation};
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The polling interval of a fetch that has too many partitions to watch them all.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The largest response that is assembled synchronously, without yielding, in bytes.
-const AT_ONCE_BYTES_MAX: usize = 1024 * 1024;
+const FAST_PATH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Another round of partitions is read while at least `1 / EXTRA_ROUND_DIVISOR` of the reservation is unused. Space
 /// can be left over because partition sizes are only estimates until they are read.
-const WORTH_A_READ: usize = 4;
+const EXTRA_ROUND_DIVISOR: usize = 4;
 
 /// A decoded fetch that the fast path could not complete.
-pub(crate) struct Begun<'a, R: Runtime> {
-    at: Instant,
+pub(crate) struct PendingFetch<'a, R: Runtime> {
+    started: Instant,
     request: Request<'a>,
-    footing: Footing,
+    mode: FetchSessionMode,
     scratch: FetchScratch<R>,
 }
 
 /// The result of the synchronous fast path, [`serve_now`].
 #[expect(clippy::large_enum_variant, reason = "the caller destructures the value immediately")]
-pub(crate) enum Now<'a, R: Runtime> {
+pub(crate) enum FastPathOutcome<'a, R: Runtime> {
     /// The response has been queued.
-    Answered,
+    Responded,
     /// The fetch must be completed by [`serve`].
-    Begun(Begun<'a, R>),
+    Pending(PendingFetch<'a, R>),
     /// The fetch was not processed, because the connection should migrate to the given core.
-    BelongsTo(CoreId),
+    MigrateTo(CoreId),
 }
 
 /// Decodes a fetch and responds without allocating if all of the requested data is in this core's memory.
-pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a, R>, Refused> {
+pub(crate) fn serve_now<'a, R: Runtime>(
+    call: &mut ApiCall<'a, R>,
+) -> Result<FastPathOutcome<'a, R>, RequestError> {
     let core = call.core;
     let started = core.monotonic();
     let mut request: Request<'a> = call.decode()?;
     let arrived = call.out.arrived();
     let count = || {
         core.counters.fetch_requests.add(1);
-        core.clocks.took(Stage::FetchParse, arrived, started);
+        core.clocks.record(Stage::FetchParse, arrived, started);
     };
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        return Err(Refused::Replica);
+        return Err(RequestError::FromReplica);
     }
     let mut scratch = std::mem::take(&mut call.session.fetch);
     if let Some(rate) = call.session.throttle.rate(Quota::Fetch) {
@@ -82,51 +84,54 @@ pub(crate) fn serve_now<'a, R: Runtime>(call: &mut Call<'a, R>) -> Result<Now<'a
         request.max_bytes = request.max_bytes.min(rate as i32);
         if call.session.throttle.withholds_records(core) {
             count();
-            fetch_answer::give_nothing(call, scratch, wire::ErrorCode::None);
-            return Ok(Now::Answered);
+            fetch_response::respond_empty(call, scratch, wire::ErrorCode::None);
+            return Ok(FastPathOutcome::Responded);
         }
     }
     let permit = call.permit();
-    let reader = Reader::of(core, call.session.listener, call.version(), &request, &permit);
-    let mode = match fetch_session::begin(core, started, call.version(), reader, &request, &mut scratch.wants)
-    {
-        Ok(mode) => mode,
-        Err(error) => {
-            count();
-            fetch_answer::refuse(call, scratch, &error);
-            return Ok(Now::Answered);
-        }
-    };
-    let isolation = Isolation::of(request.isolation_level);
-    scratch.wants.iter_mut().for_each(|target| target.isolation = isolation);
+    let reader = FetchReader::new(core, call.session.listener, call.version(), &request, &permit);
+    let mode =
+        match fetch_session::begin(core, started, call.version(), reader, &request, &mut scratch.targets) {
+            Ok(mode) => mode,
+            Err(error) => {
+                count();
+                fetch_response::respond_session_error(call, scratch, &error);
+                return Ok(FastPathOutcome::Responded);
+            }
+        };
+    let isolation = Isolation::from_level(request.isolation_level);
+    scratch.targets.iter_mut().for_each(|target| target.isolation = isolation);
     if let Some(owner) =
-        call.session.home.of_fetch(started, mode, scratch.wants.iter().map(|target| target.core))
+        call.session.affinity.on_fetch(started, mode, scratch.targets.iter().map(|target| target.core))
     {
-        return Ok(Now::BelongsTo(owner));
+        return Ok(FastPathOutcome::MigrateTo(owner));
     }
     count();
     match read_now(core, &request, mode, &mut scratch) {
         Some(log) => {
-            let leases = Held { log, copies: None };
-            fetch_answer::give(call, &request, mode, scratch, leases, (Stage::FetchReadHot, started));
-            Ok(Now::Answered)
+            let leases = ResponseLeases { log, copies: None };
+            fetch_response::respond(call, &request, mode, scratch, leases, (Stage::FetchReadHot, started));
+            Ok(FastPathOutcome::Responded)
         }
-        None => Ok(Now::Begun(Begun { at: started, request, footing: mode, scratch })),
+        None => Ok(FastPathOutcome::Pending(PendingFetch { started, request, mode, scratch })),
     }
 }
 
 /// Completes a fetch once `min_bytes` are available or `max_wait_ms` has elapsed.
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>, pending: Begun<'_, R>) -> Result<(), Refused> {
-    let Begun { at: started, request, footing: mode, mut scratch } = pending;
+pub(crate) async fn serve<R: Runtime>(
+    mut call: ApiCall<'_, R>,
+    pending: PendingFetch<'_, R>,
+) -> Result<(), RequestError> {
+    let PendingFetch { started, request, mode, mut scratch } = pending;
     let core = call.core.clone();
-    let waited = gather(&core, &request, &mut scratch.wants).await;
+    let waited = wait_for_data(&core, &request, &mut scratch.targets).await;
     let ready = core.monotonic();
     if waited {
-        core.clocks.took(Stage::FetchWait, started, ready);
+        core.clocks.record(Stage::FetchWait, started, ready);
     }
     let (leases, cold) = read(&core, &request, mode, &mut scratch).await;
     let stage = if cold { Stage::FetchReadCold } else { Stage::FetchReadHot };
-    fetch_answer::give(&mut call, &request, mode, scratch, leases, (stage, ready));
+    fetch_response::respond(&mut call, &request, mode, scratch, leases, (stage, ready));
     Ok(())
 }
 
@@ -137,12 +142,12 @@ fn bytes_max<R: Runtime>(core: &Core<R>, request: &Request<'_>) -> usize {
 }
 
 /// Returns the request's `min_bytes`, capped at the size that a response can reach.
-fn bytes_enough<R: Runtime>(core: &Core<R>, request: &Request<'_>) -> u64 {
+fn bytes_min<R: Runtime>(core: &Core<R>, request: &Request<'_>) -> u64 {
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
-    min_bytes.min(bytes_max(core, request)).min(core.copies.most()) as u64
+    min_bytes.min(bytes_max(core, request)).min(core.copy_budget.response_bytes_max()) as u64
 }
 
-fn bytes_available(targets: &[Want]) -> u64 {
+fn bytes_available(targets: &[FetchTarget]) -> u64 {
     targets.iter().map(|t| t.available.min(t.bytes_max as u64)).sum()
 }
 
@@ -151,22 +156,22 @@ fn bytes_available(targets: &[Want]) -> u64 {
 fn read_now<R: Runtime>(
     core: &Rc<Core<R>>,
     request: &Request<'_>,
-    mode: Footing,
+    mode: FetchSessionMode,
     scratch: &mut FetchScratch<R>,
 ) -> Option<LeaseGuard> {
-    let targets = &mut scratch.wants;
+    let targets = &mut scratch.targets;
     if targets.iter().any(|t| t.core != core.id || t.error.is_some()) {
         return None;
     }
-    fetch_plan::peek_here(core, targets);
-    let cold = |t: &Want| t.error.is_some() || (t.available > 0 && !t.is_hot);
+    fetch_plan::peek_local(core, targets);
+    let cold = |t: &FetchTarget| t.error.is_some() || (t.available > 0 && !t.is_hot);
     let available = bytes_available(targets);
-    if available < bytes_enough(core, request).max(1) || targets.iter().any(cold) {
+    if available < bytes_min(core, request).max(1) || targets.iter().any(cold) {
         return None;
     }
     let response_limit = bytes_max(core, request);
     let budget = response_limit.min(usize::try_from(available).unwrap_or(usize::MAX));
-    if budget > AT_ONCE_BYTES_MAX.min(core.leases.allowance()) {
+    if budget > FAST_PATH_BYTES_MAX.min(core.leases.allowance()) {
         return None;
     }
     let mut lease = core.leases.charge(budget);
@@ -174,15 +179,15 @@ fn read_now<R: Runtime>(
     // shares of the other partitions.
     let mut remaining = response_limit;
     let mut first = true;
-    let first_index = scratch.lead(mode).unwrap_or(0);
-    let FetchScratch { wants: targets, pieces, .. } = scratch;
-    for target in fetch_plan::round(targets, first_index).filter(|t| t.is_readable()) {
-        let read = match core.read_hot(target.read_want(remaining), first, pieces) {
+    let first_index = scratch.choose_first(mode).unwrap_or(0);
+    let FetchScratch { targets, pieces, .. } = scratch;
+    for target in fetch_plan::iter_from(targets, first_index).filter(|t| t.is_readable()) {
+        let read = match core.read_hot(target.read_request(remaining), first, pieces) {
             Ok(Some(read)) => Ok(read),
             Ok(None) => unreachable!("records were in memory when peeked"),
             Err(error) => Err(error),
         };
-        remaining = remaining.saturating_sub(target.take(read));
+        remaining = remaining.saturating_sub(target.apply_read(read));
         first = false;
         if remaining == 0 {
             break;
@@ -193,14 +198,20 @@ fn read_now<R: Runtime>(
 }
 
 /// Waits until enough data is available or `max_wait_ms` has elapsed. Returns whether the fetch had to wait.
-async fn gather<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, targets: &mut [Want]) -> bool {
+async fn wait_for_data<R: Runtime>(
+    core: &Rc<Core<R>>,
+    request: &Request<'_>,
+    targets: &mut [FetchTarget],
+) -> bool {
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let deadline = core.runtime.now().mono.after(wait);
-    let enough = bytes_enough(core, request);
+    let enough = bytes_min(core, request);
     fetch_plan::peek(core, targets).await;
-    let ready = |targets: &[Want]| {
-        let nothing_to_wait_for = targets.iter().all(|t| t.unknown);
-        nothing_to_wait_for || targets.iter().any(Want::is_urgent) || bytes_available(targets) >= enough
+    let ready = |targets: &[FetchTarget]| {
+        let nothing_to_wait_for = targets.iter().all(|t| t.is_skipped);
+        nothing_to_wait_for
+            || targets.iter().any(FetchTarget::is_urgent)
+            || bytes_available(targets) >= enough
     };
     if wait.is_zero() || ready(targets) {
         return false;
@@ -215,9 +226,9 @@ async fn gather<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, targets: 
         if ready(targets) || core.is_stopping() || now >= deadline {
             return true;
         }
-        let all_watched = targets.len() <= WATCHED_MAX;
-        let limit = if all_watched { deadline.since(now) } else { deadline.since(now).min(LOOK_EVERY) };
-        core.within(limit, changed).await;
+        let all_watched = targets.len() <= WATCHED_PARTITIONS_MAX;
+        let limit = if all_watched { deadline.since(now) } else { deadline.since(now).min(POLL_INTERVAL) };
+        core.wait_at_most(limit, changed).await;
     }
 }
 
@@ -225,99 +236,105 @@ async fn gather<R: Runtime>(core: &Rc<Core<R>>, request: &Request<'_>, targets: 
 async fn read<R: Runtime>(
     core: &Rc<Core<R>>,
     request: &Request<'_>,
-    mode: Footing,
+    mode: FetchSessionMode,
     scratch: &mut FetchScratch<R>,
-) -> (Held, bool) {
-    let first_index = scratch.lead(mode);
-    let FetchScratch { wants: targets, pieces, .. } = scratch;
+) -> (ResponseLeases, bool) {
+    let first_index = scratch.choose_first(mode);
+    let FetchScratch { targets, pieces, .. } = scratch;
     let mut log = core.leases.charge(0);
-    let Some(first_index) = first_index else { return (Held { log, copies: None }, false) };
+    let Some(first_index) = first_index else { return (ResponseLeases { log, copies: None }, false) };
     let requested =
         bytes_max(core, request).min(usize::try_from(bytes_available(targets)).unwrap_or(usize::MAX));
-    let mut reservation = match core.copies.try_take(requested) {
+    let mut reservation = match core.copy_budget.try_reserve(requested) {
         Some(reservation) => reservation,
         None => {
             core.counters.fetch_lease_waits.add(1);
-            core.copies.take_in_turn(requested).await
+            core.copy_budget.reserve(requested).await
         }
     };
-    let is_cold = |target: &Want| target.core == core.id && !core.shard.is_hot(target.key, target.from);
+    let is_cold =
+        |target: &FetchTarget| target.core == core.id && !core.shard.is_in_memory(target.key, target.from);
     let mut any_cold = false;
     let mut remaining = reservation.bytes();
-    let mut round = fetch_plan::deal(targets, first_index, remaining);
+    let mut round = fetch_plan::plan_round(targets, first_index, remaining);
     let first_limit = round.first().map_or(0, |(_, limit)| *limit);
     let mut whole = true;
     loop {
         any_cold |= round.iter().any(|&(index, _)| is_cold(&targets[index]));
         let alone = round.len() == 1;
-        let options = Manner { whole: std::mem::take(&mut whole), alone };
-        for (index, result) in read_wave(core, targets, &round, options, &mut log).await {
-            remaining = remaining.saturating_sub(targets[index].take_into(pieces, result));
+        let options = FetchReadOptions { at_least_one: std::mem::take(&mut whole), is_only_read: alone };
+        for (index, result) in read_round(core, targets, &round, options, &mut log).await {
+            remaining = remaining.saturating_sub(targets[index].apply_read_into(pieces, result));
         }
-        if remaining < reservation.bytes() / WORTH_A_READ {
+        if remaining < reservation.bytes() / EXTRA_ROUND_DIVISOR {
             break;
         }
-        round = fetch_plan::deal(targets, first_index, remaining);
+        round = fetch_plan::plan_round(targets, first_index, remaining);
         if round.is_empty() {
             break;
         }
         if alone {
-            keep_copies(core, pieces, &mut log).await;
+            copy_and_unpin(core, pieces, &mut log).await;
         }
     }
     // When read together with others, the first partition returns nothing if its first batch exceeds its limit. Read
     // it again on its own, because it must return at least one batch.
     if targets[first_index].bytes == 0 && targets[first_index].is_readable() {
-        let options = Manner { whole: true, alone: true };
-        for (index, result) in read_wave(core, targets, &[(first_index, 0)], options, &mut log).await {
-            targets[index].take_into(pieces, result);
+        let options = FetchReadOptions { at_least_one: true, is_only_read: true };
+        for (index, result) in read_round(core, targets, &[(first_index, 0)], options, &mut log).await {
+            targets[index].apply_read_into(pieces, result);
         }
     }
     // An oversized batch would pin buffers that other reads need until this client has received it, so copy it if the
     // budget allows.
     if targets[first_index].bytes > first_limit
         && let kept = pieces.iter().map(|piece| piece.bytes().len()).sum()
-        && core.copies.try_take(kept).is_some_and(|more| more.bytes() == kept)
+        && core.copy_budget.try_reserve(kept).is_some_and(|more| more.bytes() == kept)
     {
-        keep_copies(core, pieces, &mut log).await;
+        copy_and_unpin(core, pieces, &mut log).await;
     }
-    let copied = |piece: &Piece<R>| if let Piece::Copied(bytes) = piece { bytes.len() } else { 0 };
+    let copied =
+        |piece: &RecordBytes<R>| if let RecordBytes::Copied(bytes) = piece { bytes.len() } else { 0 };
     reservation.resize(pieces.iter().map(copied).sum());
-    (Held { log, copies: Some(reservation) }, any_cold)
+    (ResponseLeases { log, copies: Some(reservation) }, any_cold)
 }
 
 /// Reads one round of partitions concurrently on their cores. Only the first entry of `round` may exceed its limit.
-async fn read_wave<R: Runtime>(
+async fn read_round<R: Runtime>(
     core: &Rc<Core<R>>,
-    targets: &[Want],
+    targets: &[FetchTarget],
     round: &[(usize, usize)],
-    options: Manner,
+    options: FetchReadOptions,
     log: &mut LeaseGuard,
-) -> Vec<(usize, Result<Gave<R>, FetchError>)> {
+) -> Vec<(usize, Result<PartitionReadResult<R>, FetchError>)> {
     let first_core = round.first().map(|&(index, _)| targets[index].core);
     let entries_on = |owner: CoreId| round.iter().filter(move |(index, _)| targets[*index].core == owner);
-    let requested =
-        |owner| entries_on(owner).map(|&(index, limit)| targets[index].read_want(limit)).collect::<Vec<_>>();
-    let options = |owner| Manner { whole: options.whole && first_core == Some(owner), ..options };
+    let requested = |owner| {
+        entries_on(owner).map(|&(index, limit)| targets[index].read_request(limit)).collect::<Vec<_>>()
+    };
+    let options = |owner| FetchReadOptions {
+        at_least_one: options.at_least_one && first_core == Some(owner),
+        ..options
+    };
     let mut cores = fetch_plan::other_cores(core, targets);
     cores.push(core.id);
     cores.retain(|owner| entries_on(*owner).next().is_some());
     let responses =
-        join_all(cores.iter().map(|&owner| core.read_at(owner, requested(owner), options(owner)))).await;
+        join_all(cores.iter().map(|&owner| core.read_on_core(owner, requested(owner), options(owner)))).await;
     let mut results = Vec::with_capacity(round.len());
     for (owner, response) in cores.into_iter().zip(responses) {
-        log.take_over(response.log);
+        log.merge(response.lease);
         results.extend(entries_on(owner).map(|(index, _)| *index).zip(response.reads));
     }
     results
 }
 
 /// Copies the response's record bytes to the heap and releases the log memory that they pinned.
-async fn keep_copies<R: Runtime>(core: &Core<R>, pieces: &mut [Piece<R>], log: &mut LeaseGuard) {
-    for piece in pieces.iter_mut().filter(|piece| !matches!(piece, Piece::Copied(_))) {
+async fn copy_and_unpin<R: Runtime>(core: &Core<R>, pieces: &mut [RecordBytes<R>], log: &mut LeaseGuard) {
+    for piece in pieces.iter_mut().filter(|piece| !matches!(piece, RecordBytes::Copied(_))) {
         let work = core.begin_work();
-        *piece = Piece::Copied(Rc::new(piece.bytes().to_vec()));
-        core.fair(work).await;
+        *piece = RecordBytes::Copied(Rc::new(piece.bytes().to_vec()));
+        core.end_work(work).await;
     }
     log.resize(0);
 }

@@ -23,9 +23,9 @@ const VERSION_WITH_RACKS: i16 = 11;
 
 /// The consumer's properties that determine which topics it may read and which replicas may serve it.
 #[derive(Clone, Copy)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct FetchReader<'a> {
     /// Whether the consumer supports fetching from followers.
-    pub(crate) takes_followers: bool,
+    pub(crate) supports_followers: bool,
     /// The consumer's rack, if rack-aware selection is enabled and this broker is in a different rack.
     rack: Option<&'a str>,
     /// The name of the consumer's listener, which a preferred replica must also have.
@@ -33,30 +33,35 @@ pub(crate) struct Reader<'a> {
     permit: &'a Permit,
 }
 
-impl<'a> Reader<'a> {
-    pub(crate) fn of<R: Runtime>(
+impl<'a> FetchReader<'a> {
+    pub(crate) fn new<R: Runtime>(
         core: &'a Core<R>,
         listener: usize,
         version: i16,
         request: &Request<'a>,
         permit: &'a Permit,
-    ) -> Reader<'a> {
+    ) -> FetchReader<'a> {
         let catalog = core.catalog();
         let settings = catalog.broker();
         let rack = Some(request.rack_id).filter(|rack| {
             settings.selects_by_rack && !rack.is_empty() && settings.rack.as_deref() != Some(*rack)
         });
         let listener = core.node.advertised[listener].name.as_str();
-        Reader { takes_followers: version >= VERSION_WITH_RACKS, rack, listener, permit }
+        FetchReader { supports_followers: version >= VERSION_WITH_RACKS, rack, listener, permit }
     }
 
     /// Returns whether the consumer is authorized to read `topic`.
     pub(crate) fn may_read(&self, topic: &str) -> bool {
-        self.permit.is_free() || self.permit.topic(Operation::Read, topic).is_ok()
+        self.permit.allows_all() || self.permit.topic(Operation::Read, topic).is_ok()
     }
 
     /// Returns an in-sync replica in the consumer's rack for partition `index`, which this broker leads.
-    pub(crate) fn nearer(&self, image: &Image, index: i32, state: &PartitionState) -> Option<NodeId> {
+    pub(crate) fn preferred_replica(
+        &self,
+        image: &Image,
+        index: i32,
+        state: &PartitionState,
+    ) -> Option<NodeId> {
         let rack = self.rack?;
         let is_candidate = |node: &NodeId| {
             let broker = image.broker(*node).filter(|_| image.is_live(*node));

@@ -7,20 +7,20 @@ use std::rc::Rc;
 
 use wire::fetch::Request;
 
-use super::fetch_footing::{Footing, VERSION_WITH_IDS};
 use super::fetch_plan;
-use super::fetch_plan::{Want, asked_of};
-use super::fetch_reader::Reader;
+use super::fetch_plan::{FetchTarget, fetch_params};
+use super::fetch_reader::FetchReader;
+use super::fetch_session_mode::{FetchSessionMode, VERSION_WITH_IDS};
 use crate::base::{Instant, TopicId};
 use crate::fetch::{Outcome, SessionError, TopicRef};
 use crate::io::Runtime;
 use crate::node::core::Core;
 
 /// The epoch of a request that opens a session.
-const OPENS: i32 = 0;
+const INITIAL_EPOCH: i32 = 0;
 
 /// The epoch of a request that does not use a session.
-const SESSIONLESS: i32 = -1;
+const SESSIONLESS_EPOCH: i32 = -1;
 
 /// Determines the request's session mode and resolves its partitions into `targets`. A full fetch that carries a
 /// session ID closes that session.
@@ -28,23 +28,27 @@ pub(crate) fn begin<R: Runtime>(
     core: &Rc<Core<R>>,
     now: Instant,
     version: i16,
-    reader: Reader<'_>,
+    reader: FetchReader<'_>,
     request: &Request<'_>,
-    targets: &mut Vec<Want>,
-) -> Result<Footing, SessionError> {
+    targets: &mut Vec<FetchTarget>,
+) -> Result<FetchSessionMode, SessionError> {
     let (id, epoch) = (request.session_id, request.session_epoch);
     let catalog = core.catalog();
-    if epoch == OPENS || epoch == SESSIONLESS {
+    if epoch == INITIAL_EPOCH || epoch == SESSIONLESS_EPOCH {
         if id != 0 {
             core.close_fetch_session(id);
         }
         fetch_plan::resolve(core, &catalog, version, reader, request, targets);
-        return Ok(if epoch == OPENS { Footing::Opens } else { Footing::Alone });
+        return Ok(if epoch == INITIAL_EPOCH {
+            FetchSessionMode::NewSession
+        } else {
+            FetchSessionMode::Sessionless
+        });
     }
     let by_id = version >= VERSION_WITH_IDS;
     let requested = request.topics.iter().flat_map(|topic| {
         let name = topic_ref(by_id, topic.topic, topic.topic_id);
-        topic.partitions.into_iter().map(move |p| (name, asked_of(&p)))
+        topic.partitions.into_iter().map(move |p| (name, fetch_params(&p)))
     });
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
         let name = topic_ref(by_id, topic.topic, topic.topic_id);
@@ -54,11 +58,11 @@ pub(crate) fn begin<R: Runtime>(
     match sessions.go_on(now, (id, epoch), by_id, requested, forgotten)? {
         Some(session) => {
             fetch_plan::resolve_session(core, &catalog, reader, session, targets);
-            Ok(Footing::GoesOn { id, epoch })
+            Ok(FetchSessionMode::Incremental { id, epoch })
         }
         None => {
             targets.clear();
-            Ok(Footing::Alone)
+            Ok(FetchSessionMode::Sessionless)
         }
     }
 }
@@ -69,29 +73,29 @@ pub(crate) fn open<R: Runtime>(
     now: Instant,
     version: i16,
     request: &Request<'_>,
-    targets: &[Want],
+    targets: &[FetchTarget],
 ) -> i32 {
     let by_id = version >= VERSION_WITH_IDS;
     let requested = request.topics.iter().flat_map(|topic| {
         let name = topic_ref(by_id, topic.topic, topic.topic_id);
-        topic.partitions.into_iter().map(move |p| (name, asked_of(&p)))
+        topic.partitions.into_iter().map(move |p| (name, fetch_params(&p)))
     });
-    let requested = requested.zip(targets).filter(|(_, target)| target.told);
+    let requested = requested.zip(targets).filter(|(_, target)| target.in_response);
     let partitions = requested.map(|((topic, requested), target)| (topic, requested, outcome(target)));
     core.fetch_sessions.borrow_mut().open(now, by_id, partitions, || core.fresh_session_id())
 }
 
 /// Updates the session with the fetch results and marks the partitions that the incremental response must include.
-pub(crate) fn tell<R: Runtime>(
+pub(crate) fn mark_changed<R: Runtime>(
     core: &Core<R>,
     id: i32,
     epoch: i32,
-    targets: &mut [Want],
+    targets: &mut [FetchTarget],
 ) -> Result<(), SessionError> {
     let mut sessions = core.fetch_sessions.borrow_mut();
     let session = sessions.answering(id, epoch)?;
     for target in targets {
-        target.told = session.tell(target.slot, &outcome(target));
+        target.in_response = session.tell(target.slot, &outcome(target));
     }
     session.answered();
     Ok(())
@@ -101,14 +105,14 @@ fn topic_ref(by_id: bool, name: &str, id: uuid::Uuid) -> TopicRef<'_> {
     if by_id { TopicRef::Id(TopicId(id)) } else { TopicRef::Name(name) }
 }
 
-fn outcome(target: &Want) -> Outcome {
+fn outcome(target: &FetchTarget) -> Outcome {
     match target.bounds.filter(|_| target.error.is_none()) {
         None => Outcome { high_watermark: -1, log_start: -1, bytes: 0, special: true },
         Some(bounds) => Outcome {
             high_watermark: bounds.high_watermark.0,
             log_start: bounds.log_start.0,
             bytes: target.bytes,
-            special: target.diverging.is_some() || target.nearer.is_some(),
+            special: target.diverging.is_some() || target.preferred_replica.is_some(),
         },
     }
 }

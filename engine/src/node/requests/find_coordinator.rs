@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::find_coordinator::{Coordinator, KEY_GROUP, KEY_TRANSACTION, Request, Response};
 
-use super::call::{Call, Pace, Refused};
+use super::call::{ApiCall, RequestError, RequestPacer};
 use super::{group, internal_topics};
 use crate::io::Runtime;
 use crate::metadata::Operation;
@@ -16,13 +16,13 @@ use crate::node::transactions::run::partition_of_transaction;
 /// The node ID and port in an error result.
 const NO_NODE: i32 = -1;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.coordinator_keys.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.coordinator_keys.len())?;
     let found = match request.key_type {
-        KEY_GROUP => there(&call, OFFSETS_TOPIC).await,
-        KEY_TRANSACTION => there(&call, TRANSACTIONS_TOPIC).await,
+        KEY_GROUP => ensure_topic(&call, OFFSETS_TOPIC).await,
+        KEY_TRANSACTION => ensure_topic(&call, TRANSACTIONS_TOPIC).await,
         _ => Err((ErrorCode::InvalidRequest, "unknown coordinator type")),
     };
     let permit = call.permit();
@@ -38,7 +38,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let response = if version >= 4 {
         let (mut coordinators, mut pacer) =
-            (Vec::with_capacity(request.coordinator_keys.len()), Pace::begin(call.core));
+            (Vec::with_capacity(request.coordinator_keys.len()), RequestPacer::begin(call.core));
         for key in &request.coordinator_keys {
             coordinators.push(find(key));
             pacer.step().await;
@@ -55,18 +55,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             ..Response::default()
         }
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 
 /// Creates the coordinator's internal topic if it does not exist.
-async fn there<R: Runtime>(call: &Call<'_, R>, topic: &str) -> Result<(), (ErrorCode, &'static str)> {
-    let created = internal_topics::create_unless_there(call.core, topic).await;
+async fn ensure_topic<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    topic: &str,
+) -> Result<(), (ErrorCode, &'static str)> {
+    let created = internal_topics::create_if_missing(call.core, topic).await;
     created.map_err(|code| (code, "failed to create the coordinator's internal topic"))
 }
 
 fn coordinator<R: Runtime>(
-    call: &Call<'_, R>,
+    call: &ApiCall<'_, R>,
     key_type: i8,
     key: &str,
     found: Result<(), (ErrorCode, &'static str)>,

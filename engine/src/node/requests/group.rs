@@ -10,13 +10,13 @@ use crate::group::{Answer, Ask, Coordinator, GroupError};
 use crate::io::Runtime;
 use crate::metadata::Partition;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
-use crate::node::coordinators::host::Unready;
+use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
-use crate::node::limits::GROUPS_ANSWER_BYTES_MAX;
+use crate::node::limits::GROUPS_RESPONSE_BYTES_MAX;
 
 /// The location of a group's coordinator on this broker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct CoordinatorLocation {
     /// The partition of the offsets topic.
     pub(crate) partition: i32,
     /// The core that owns the partition.
@@ -27,42 +27,45 @@ pub(crate) struct Place {
 pub(crate) fn partition_of_group<'a>(
     catalog: &'a Catalog,
     group: &str,
-) -> Result<(i32, &'a Partition), Unready> {
-    catalog.keeper(OFFSETS_TOPIC, group).ok_or(Unready::Unavailable)
+) -> Result<(i32, &'a Partition), CoordinatorNotReady> {
+    catalog.coordinator_partition(OFFSETS_TOPIC, group).ok_or(CoordinatorNotReady::Unavailable)
 }
 
 /// Deduplicates the groups in one response and bounds their total size.
 #[derive(Debug, Default)]
-pub(crate) struct Told<'a> {
+pub(crate) struct GroupResponseBudget<'a> {
     names: BTreeSet<&'a str>,
     /// The size of the groups added so far, in bytes.
     pub(crate) bytes: usize,
 }
 
-impl<'a> Told<'a> {
+impl<'a> GroupResponseBudget<'a> {
     /// Records a group name. Returns `false` if it is a duplicate.
-    pub(crate) fn is_new(&mut self, name: &'a str) -> bool {
+    pub(crate) fn insert(&mut self, name: &'a str) -> bool {
         self.names.insert(name)
     }
 
     /// Returns whether the response has reached its size limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes > GROUPS_ANSWER_BYTES_MAX
+        self.bytes > GROUPS_RESPONSE_BYTES_MAX
     }
 }
 
 /// Locates a group's coordinator. Fails unless this broker is the coordinator.
-pub(crate) fn coordinator_of<R: Runtime>(core: &Core<R>, group: &str) -> Result<Place, Unready> {
+pub(crate) fn coordinator_of<R: Runtime>(
+    core: &Core<R>,
+    group: &str,
+) -> Result<CoordinatorLocation, CoordinatorNotReady> {
     let catalog = core.catalog();
     let (partition, state) = partition_of_group(&catalog, group)?;
     if !core.node.leads(state) {
-        return Err(Unready::Unavailable);
+        return Err(CoordinatorNotReady::Unavailable);
     }
-    Ok(Place { partition, core: core.node.core_of(state) })
+    Ok(CoordinatorLocation { partition, core: core.node.core_of(state) })
 }
 
 /// Sends a command to the group's coordinator on its core and waits for the result.
-pub(crate) async fn ask<R: Runtime>(
+pub(crate) async fn call_coordinator<R: Runtime>(
     core: &Rc<Core<R>>,
     group: &str,
     command: Ask,
@@ -73,24 +76,27 @@ pub(crate) async fn ask<R: Runtime>(
     if group.is_empty() && is_membership {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let Place { partition, core: owner } = coordinator_of(core, group).map_err(of_unready)?;
-    let result = core
-        .call(owner, move |core| async move { core.ask_coordinator::<Coordinator>(partition, command).await })
+    let CoordinatorLocation { partition, core: owner } =
+        coordinator_of(core, group).map_err(from_unavailable)?;
+    let result =
+        core.call(owner, move |core| async move {
+            core.call_coordinator::<Coordinator>(partition, command).await
+        })
         .await;
-    result.map_err(of_unready)
+    result.map_err(from_unavailable)
 }
 
 /// Returns the error code for a coordinator that cannot serve requests.
-pub(crate) fn of_unready(unready: Unready) -> ErrorCode {
+pub(crate) fn from_unavailable(unready: CoordinatorNotReady) -> ErrorCode {
     match unready {
-        Unready::Loading => ErrorCode::CoordinatorLoadInProgress,
-        Unready::Unavailable => ErrorCode::NotCoordinator,
-        Unready::Unsafe => ErrorCode::CoordinatorNotAvailable,
+        CoordinatorNotReady::Loading => ErrorCode::CoordinatorLoadInProgress,
+        CoordinatorNotReady::Unavailable => ErrorCode::NotCoordinator,
+        CoordinatorNotReady::NotWritable => ErrorCode::CoordinatorNotAvailable,
     }
 }
 
 /// Returns the error code for a request that the group coordinator rejected.
-pub(crate) fn of_group(error: GroupError) -> ErrorCode {
+pub(crate) fn from_group_error(error: GroupError) -> ErrorCode {
     match error {
         GroupError::InvalidGroupId => ErrorCode::InvalidGroupId,
         GroupError::InvalidSessionTimeout => ErrorCode::InvalidSessionTimeout,
@@ -122,7 +128,7 @@ pub(crate) fn of_group(error: GroupError) -> ErrorCode {
 
 /// Returns a function that yields the error code of each offset in a commit, in request order: its entry in
 /// `early_errors` or, if that is `None`, the next of the coordinator's `codes`.
-pub(crate) fn each_verdict(
+pub(crate) fn merge_error_codes(
     early_errors: Vec<Option<ErrorCode>>,
     codes: Vec<ErrorCode>,
 ) -> impl FnMut() -> ErrorCode {
@@ -131,6 +137,6 @@ pub(crate) fn each_verdict(
 }
 
 /// Converts a coordinator result to an error code.
-pub(crate) fn code(result: Result<(), GroupError>) -> ErrorCode {
-    result.map_or_else(of_group, |()| ErrorCode::None)
+pub(crate) fn error_code(result: Result<(), GroupError>) -> ErrorCode {
+    result.map_or_else(from_group_error, |()| ErrorCode::None)
 }

@@ -6,43 +6,43 @@ use std::time::Duration;
 
 use wire::{ApiKey, DecodeError, Reader, RequestHeader};
 
-use super::call::{Call, Refused, Session};
+use super::affinity::ConnectionAffinity;
+use super::call::{ApiCall, ConnectionState, RequestError};
 use super::fetch_plan::FetchScratch;
-use super::home::Home;
 use super::{
     add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials, api_versions,
-    consumer_group_describe, consumer_group_heartbeat, create_acls, create_delegation_token,
+    auth_gate, consumer_group_describe, consumer_group_heartbeat, create_acls, create_delegation_token,
     create_partitions, create_topics, delete_acls, delete_groups, delete_records, delete_topics,
     describe_acls, describe_client_quotas, describe_cluster, describe_configs, describe_delegation_token,
     describe_groups, describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
     describe_transactions, describe_user_scram_credentials, elect_leaders, end_txn, expire_delegation_token,
-    fetch, find_coordinator, gate, heartbeat, incremental_alter_configs, init_producer_id, join_group,
-    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
-    list_transactions, metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
-    produce, produce_refused, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake,
+    fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group, leave_group,
+    list_config_resources, list_groups, list_offsets, list_partition_reassignments, list_transactions,
+    metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch, produce,
+    produce_oversized, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake,
     sync_group, throttle, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 use crate::base::CoreId;
 use crate::io::Runtime;
-use crate::node::connection::client::{Client, Handled, Known, Moving, Service};
+use crate::node::connection::client::{Client, ClientIdentity, FrameOutcome, MigratingConnection, Service};
 use crate::node::connection::outbox::Outbox;
-use crate::node::connection::piece::Piece;
+use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
-use crate::node::mailbox::mail::Mail;
-use crate::node::measure::counters::Reason;
+use crate::node::mailbox::message::CoreMessage;
+use crate::node::measure::counters::CloseReason;
 use crate::security::{Login, Quota, Who};
 
 /// Serves the connections of one core.
-pub struct Handler<R: Runtime> {
+pub struct RequestHandler<R: Runtime> {
     core: Rc<Core<R>>,
 }
 
-impl<R: Runtime> Clone for Handler<R> {
+impl<R: Runtime> Clone for RequestHandler<R> {
     fn clone(&self) -> Self {
-        Handler { core: self.core.clone() }
+        RequestHandler { core: self.core.clone() }
     }
 }
 
@@ -51,63 +51,63 @@ fn waits_for_others(key: ApiKey) -> bool {
     matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
-impl<R: Runtime> Handler<R> {
+impl<R: Runtime> RequestHandler<R> {
     /// Creates a handler for the connections of `core`.
     #[must_use]
-    pub fn new(core: Rc<Core<R>>) -> Handler<R> {
-        Handler { core }
+    pub fn new(core: Rc<Core<R>>) -> RequestHandler<R> {
+        RequestHandler { core }
     }
 
     async fn serve(
         &self,
-        session: &mut Session<R>,
+        session: &mut ConnectionState<R>,
         frame: &[u8],
-        out: &Rc<Outbox<Piece<R>>>,
-    ) -> Result<Handled, Refused> {
+        out: &Rc<Outbox<RecordBytes<R>>>,
+    ) -> Result<FrameOutcome, RequestError> {
         let core = &self.core;
         if self.is_stranger(session)
             && let Some(bytes_max) = core.node.settings.security.listeners[session.listener].login_bytes_max
             && frame.len() > bytes_max
         {
-            return Err(Refused::LoginTooLarge(bytes_max));
+            return Err(RequestError::LoginTooLarge(bytes_max));
         }
         if session.login.as_ref().is_some_and(|login| login.is_raw()) {
             return Box::pin(sasl_authenticate::serve_raw(core, session, frame, out))
                 .await
-                .map(|()| Handled::Here);
+                .map(|()| FrameOutcome::Accepted);
         }
         let mut body = Reader::new(frame);
         let header = RequestHeader::decode(&mut body)?;
         if session.login.is_some() {
-            gate::pass(session, header.api_key, core.monotonic())?;
+            auth_gate::check(session, header.api_key, core.monotonic())?;
         }
         // Quotas depend on the principal, which is unknown until the client has authenticated.
         if session.throttle.is_needed(core) && !self.is_stranger(session) {
             Box::pin(session.throttle.begin(
                 core,
-                session.who.name(),
+                session.caller.name(),
                 header.client_id.as_deref().unwrap_or_default(),
             ))
             .await;
         }
         if header.api_key == ApiKey::Produce {
             produce::serve(core, &header, body, out, session).await?;
-            return Ok(Handled::Here);
+            return Ok(FrameOutcome::Accepted);
         }
-        let mut call = Call { core, session, header, body, out };
+        let mut call = ApiCall { core, session, header, body, out };
         let mut fetch = None;
         if call.header.api_key == ApiKey::Fetch {
             match fetch::serve_now(&mut call)? {
-                fetch::Now::Answered => return Ok(Handled::Here),
-                fetch::Now::BelongsTo(owner) => return Ok(Handled::BelongsTo(owner)),
-                fetch::Now::Begun(pending) => fetch = Some(pending),
+                fetch::FastPathOutcome::Responded => return Ok(FrameOutcome::Accepted),
+                fetch::FastPathOutcome::MigrateTo(owner) => return Ok(FrameOutcome::MigrateTo(owner)),
+                fetch::FastPathOutcome::Pending(pending) => fetch = Some(pending),
             }
         }
         let large = frame.len() > SMALL_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
         // Apart from Produce, handlers that can wait are boxed, so that their state does not enlarge every
         // connection's future.
         Box::pin(async move {
-            let _exclusive = if large { Some(core.large_requests.enter().await) } else { None };
+            let _exclusive = if large { Some(core.large_requests.lock().await) } else { None };
             match call.header.api_key {
                 ApiKey::Fetch => {
                     fetch::serve(call, fetch.expect("the fast path returned a pending fetch")).await
@@ -175,12 +175,12 @@ impl<R: Runtime> Handler<R> {
             }
         })
         .await?;
-        Ok(Handled::Here)
+        Ok(FrameOutcome::Accepted)
     }
 }
 
-impl<R: Runtime> Service<R> for Handler<R> {
-    type Session = Session<R>;
+impl<R: Runtime> Service<R> for RequestHandler<R> {
+    type Session = ConnectionState<R>;
 
     fn admit(&self, peer: SocketAddr) -> Option<Duration> {
         let (catalog, meters) = (self.core.catalog(), &self.core.node.clients.meters);
@@ -192,46 +192,51 @@ impl<R: Runtime> Service<R> for Handler<R> {
         )
     }
 
-    fn open(&self, client: Client) -> Session<R> {
-        let Client { peer, listener, moved: migrated_at, known: identity } = client;
+    fn open(&self, client: Client) -> ConnectionState<R> {
+        let Client { peer, listener, migrated_at, identity } = client;
         let node = &self.core.node;
         let uses_sasl = node.settings.security.listeners[listener].protocol.has_logins();
         // On a SASL listener, a TLS certificate does not establish the client's identity.
         let identity = identity.filter(|identity| identity.mechanism.is_some() == uses_sasl);
         let login = identity
             .as_ref()
-            .and_then(|identity| Some(Login::again(identity.mechanism?, identity.who.name())));
-        Session {
+            .and_then(|identity| Some(Login::again(identity.mechanism?, identity.caller.name())));
+        ConnectionState {
             peer,
             listener,
-            home: Home::new(node.slots.take(self.core.id), migrated_at),
-            who: Rc::new(identity.map_or_else(|| Who::anonymous(peer.ip()), |identity| identity.who)),
+            affinity: ConnectionAffinity::new(node.slots.take(self.core.id), migrated_at),
+            caller: Rc::new(identity.map_or_else(|| Who::anonymous(peer.ip()), |identity| identity.caller)),
             login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
             throttle: throttle::Throttle::default(),
             fetch: FetchScratch::default(),
         }
     }
 
-    fn known(&self, session: &Session<R>) -> Option<Known> {
+    fn known(&self, session: &ConnectionState<R>) -> Option<ClientIdentity> {
         let mechanism = session.login.as_ref().and_then(|login| login.mechanism());
         let has_identity = session.login.is_none() || mechanism.is_some();
-        has_identity.then(|| Known { who: (*session.who).clone(), mechanism })
+        has_identity.then(|| ClientIdentity { caller: (*session.caller).clone(), mechanism })
     }
 
-    fn is_stranger(&self, session: &Session<R>) -> bool {
+    fn is_stranger(&self, session: &ConnectionState<R>) -> bool {
         session.login.as_ref().is_some_and(|login| login.mechanism().is_none())
     }
 
-    fn refusal(&self, start: &[u8], len: usize, out: &Outbox<Piece<R>>) -> Option<Reply<Piece<R>>> {
-        produce_refused::answer(start, len, out)
+    fn refusal(
+        &self,
+        start: &[u8],
+        len: usize,
+        out: &Outbox<RecordBytes<R>>,
+    ) -> Option<Reply<RecordBytes<R>>> {
+        produce_oversized::error_response(start, len, out)
     }
 
     async fn handle(
         &self,
-        session: &mut Session<R>,
+        session: &mut ConnectionState<R>,
         frame: &[u8],
-        out: &Rc<Outbox<Piece<R>>>,
-    ) -> Result<Handled, Reason> {
+        out: &Rc<Outbox<RecordBytes<R>>>,
+    ) -> Result<FrameOutcome, CloseReason> {
         let served = match session.throttle.is_timed(&self.core) {
             false => self.serve(session, frame, out).await,
             // Boxed so that this rare path does not enlarge every connection's future.
@@ -246,15 +251,15 @@ impl<R: Runtime> Service<R> for Handler<R> {
             Ok(handled) => return Ok(handled),
             Err(failure) => failure,
         };
-        let reason = failure.reason();
-        if failure == Refused::Stranger {
+        let reason = failure.close_reason();
+        if failure == RequestError::Unauthenticated {
             self.core.audit.refused(
                 self.core.now(),
-                &session.who,
+                &session.caller,
                 "refused",
                 "request before authentication or after session expiry",
             );
-        } else if !matches!(reason, Reason::SilentError | Reason::Login) {
+        } else if !matches!(reason, CloseReason::SilentError | CloseReason::Login) {
             self.core.counters.requests_bad.add(1);
             let read_i16 = |at: usize| frame.get(at..at + 2).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));
             if let Some(suppressed) = self.core.log_limiter.admit(self.core.monotonic()) {
@@ -265,7 +270,7 @@ impl<R: Runtime> Service<R> for Handler<R> {
         Err(reason)
     }
 
-    fn send(&self, to: CoreId, connection: Moving<R>) {
-        self.core.mailbox.send(to, Mail::Run(Box::new(move |core| core.land(connection))));
+    fn send(&self, to: CoreId, connection: MigratingConnection<R>) {
+        self.core.mailbox.send(to, CoreMessage::Run(Box::new(move |core| core.accept_migrated(connection))));
     }
 }

@@ -2,13 +2,13 @@
 
 use wire::heartbeat::{Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::group::{Answer, Ask, MemberRef};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let member = MemberRef {
         group: request.group_id.to_owned(),
@@ -17,14 +17,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         instance: request.group_instance_id.map(str::to_owned),
     };
     let outcome = match call.permit().group(Operation::Read, request.group_id) {
-        Ok(()) => group::ask(call.core, request.group_id, Ask::Heartbeat(member)).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, Ask::Heartbeat(member)).await,
         Err(code) => Err(code),
     };
     let error_code = match outcome {
-        Ok(Answer::Heartbeat(result)) => group::code(result),
+        Ok(Answer::Heartbeat(result)) => group::error_code(result),
         Ok(other) => unreachable!("unexpected coordinator response to Heartbeat: {other:?}"),
         Err(code) => code,
     };
-    call.answer(&Response { error_code, ..Response::default() });
+    call.respond(&Response { error_code, ..Response::default() });
     Ok(())
 }

@@ -8,22 +8,23 @@ use wire::incremental_alter_configs::{
     Resource, ResourceResult, Response,
 };
 
-use super::call::{Call, Refused};
-use super::config_resource::{alter, may, target};
-use super::errors::{Fault, told};
+use super::call::{ApiCall, RequestError};
+use super::config_resource::{alter, authorize, resolve_target};
+use super::errors::{ApiError, error_fields};
 use crate::config::AlterOp;
 use crate::controller::{AlterTarget, Alteration};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::process::Node;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.resources.iter().map(|r| r.configs.len()))?;
+    RequestError::check_item_counts(request.resources.iter().map(|r| r.configs.len()))?;
     let node = &call.core.node;
     let permit = call.permit();
     let requested = request.resources.iter().map(|r| {
-        may(&permit, Operation::AlterConfigs, r.resource_type, r.resource_name).and_then(|()| wanted(r, node))
+        authorize(&permit, Operation::AlterConfigs, r.resource_type, r.resource_name)
+            .and_then(|()| parse_resource(r, node))
     });
     let requested = requested.collect();
     let outcomes = alter(call.core, requested, request.validate_only).await;
@@ -31,19 +32,19 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         request.resources.iter().zip(outcomes).map(|(resource, outcome)| result(resource, outcome)).collect();
     if !request.validate_only {
         let altered = responses.iter().filter(|result| !result.error_code.is_err());
-        call.did("altered settings", altered.map(|result| &*result.resource_name));
+        call.audit_change("altered settings", altered.map(|result| &*result.resource_name));
     }
-    call.answer(&Response { responses, ..Response::default() });
+    call.respond(&Response { responses, ..Response::default() });
     Ok(())
 }
 
-fn wanted(resource: &Resource<'_>, node: &Node) -> Result<(AlterTarget, Alteration), Fault> {
-    let target = target(resource.resource_type, resource.resource_name, node)?;
-    let ops = resource.configs.iter().map(op).collect::<Result<_, _>>()?;
-    Ok((target, Alteration::Some(ops)))
+fn parse_resource(resource: &Resource<'_>, node: &Node) -> Result<(AlterTarget, Alteration), ApiError> {
+    let target = resolve_target(resource.resource_type, resource.resource_name, node)?;
+    let ops = resource.configs.iter().map(parse_operation).collect::<Result<_, _>>()?;
+    Ok((target, Alteration::Incremental(ops)))
 }
 
-fn op(config: &AlterableConfig<'_>) -> Result<(String, AlterOp), Fault> {
+fn parse_operation(config: &AlterableConfig<'_>) -> Result<(String, AlterOp), ApiError> {
     let value = || {
         let text = config.value.map(str::to_owned);
         text.ok_or_else(|| (ErrorCode::InvalidRequest, format!("{:.249} has no value", config.name)))
@@ -58,8 +59,8 @@ fn op(config: &AlterableConfig<'_>) -> Result<(String, AlterOp), Fault> {
     Ok((config.name.to_owned(), op))
 }
 
-fn result<'a>(resource: &Resource<'a>, outcome: Result<(), Fault>) -> ResourceResult<'a> {
-    let (error_code, error_message) = told(outcome);
+fn result<'a>(resource: &Resource<'a>, outcome: Result<(), ApiError>) -> ResourceResult<'a> {
+    let (error_code, error_message) = error_fields(outcome);
     ResourceResult {
         error_code,
         error_message,

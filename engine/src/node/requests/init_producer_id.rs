@@ -4,16 +4,16 @@
 use wire::ErrorCode;
 use wire::init_producer_id::{Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::{errors, transaction};
 use crate::io::Runtime;
 use crate::metadata::Operation;
-use crate::txn::{Ask, Producer, What};
+use crate::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 
 /// The first version that supports PRODUCER_FENCED.
 const VERSION_WITH_FENCED: i16 = 4;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let failed = |error_code| Response { error_code, producer_epoch: -1, ..Response::default() };
@@ -26,24 +26,32 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     } {
         failed(code)
     } else if let Some(id) = request.transactional_id {
-        let known = has_id.then_some(Producer { id: request.producer_id, epoch: request.producer_epoch });
-        let operation = What::Begin { timeout_ms: request.transaction_timeout_ms, known, fresh: None };
-        match call.core.transact(Ask { transactional_id: id.to_owned(), what: operation }).await {
-            Ok(Producer { id: producer_id, epoch: producer_epoch }) => {
+        let known =
+            has_id.then_some(ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch });
+        let operation = TxnOperation::InitProducerId {
+            timeout_ms: request.transaction_timeout_ms,
+            expected: known,
+            new_producer_id: None,
+        };
+        match call.core.call_txn_coordinator(TxnRequest { transactional_id: id.to_owned(), operation }).await
+        {
+            Ok(ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch }) => {
                 Response { producer_id, producer_epoch, ..Response::default() }
             }
-            Err(refusal) => {
-                failed(transaction::known(transaction::of_refusal(&refusal), version, VERSION_WITH_FENCED))
-            }
+            Err(refusal) => failed(transaction::downgrade_fenced(
+                transaction::from_failure(&refusal),
+                version,
+                VERSION_WITH_FENCED,
+            )),
         }
     } else {
         // Ignore the producer ID in the request. Without a transactional ID there is no proof that it belongs to this
         // client, and some clients send 0 to mean none.
-        match call.core.producer_id().await {
+        match call.core.allocate_producer_id().await {
             Ok(producer_id) => Response { producer_id, producer_epoch: 0, ..Response::default() },
-            Err(error) => failed(errors::of_control(&error).0),
+            Err(error) => failed(errors::from_control_error(&error).0),
         }
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use wire::ErrorCode;
 
 use super::create_topics::create;
-use crate::controller::{Context, CreateTopic};
+use crate::controller::{ControllerContext, CreateTopic};
 use crate::io::Runtime;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::control::ControlError;
@@ -16,14 +16,15 @@ use crate::node::requested_change::ChangeTimeout;
 ///
 /// Coordinator topics are compacted, so retention never deletes their state. In a new cluster, creation fails until
 /// enough of the configured brokers have registered, so that the state does not end up on a single broker.
-pub(crate) async fn create_unless_there<R: Runtime>(core: &Rc<Core<R>>, name: &str) -> Result<(), ErrorCode> {
+pub(crate) async fn create_if_missing<R: Runtime>(core: &Rc<Core<R>>, name: &str) -> Result<(), ErrorCode> {
     if core.catalog().topic(name).is_some() {
         return Ok(());
     }
     let topic = {
         let catalog = core.catalog();
-        let (replication, topic) = wanted(&catalog, name);
-        let context = Context { image: catalog.image(), settings: catalog.broker(), cores: core.node.cores };
+        let (replication, topic) = definition(&catalog, name);
+        let context =
+            ControllerContext { image: catalog.image(), settings: catalog.broker(), cores: core.node.cores };
         let configured_voters = catalog.broker().peers.as_ref().map_or(1, |peers| peers.voters.len());
         if catalog.image().brokers().len() < usize::try_from(replication).unwrap_or(1).min(configured_voters)
         {
@@ -38,7 +39,7 @@ pub(crate) async fn create_unless_there<R: Runtime>(core: &Rc<Core<R>>, name: &s
             }
         }
         // The loss of the data directory has already been logged once.
-        Err(ControlError::Lost(_)) => {}
+        Err(ControlError::DirectoryLost(_)) => {}
         Err(error) => tracing::error!(name, %error, "failed to create internal topic"),
     }
     // Even if this attempt failed, a concurrent request may have created the topic.
@@ -46,7 +47,7 @@ pub(crate) async fn create_unless_there<R: Runtime>(core: &Rc<Core<R>>, name: &s
 }
 
 /// Returns the configured replication factor and the definition of an internal topic.
-fn wanted(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
+fn definition(catalog: &Catalog, name: &str) -> (i16, CreateTopic) {
     let (groups, transactions) = (&catalog.broker().groups, &catalog.broker().transactions);
     let config = |name: &str, value: String| (name.to_owned(), Some(value));
     let mut configs = vec![

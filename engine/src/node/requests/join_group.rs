@@ -7,17 +7,17 @@ use bytes::Bytes;
 use wire::ErrorCode;
 use wire::join_group::{Member, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::group::{Answer, Ask, JoinAsk, MemberRef, Protocol};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.protocols.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.protocols.len())?;
     let member = request.member_id.to_owned();
     let session = millis(request.session_timeout_ms);
     let command = JoinAsk {
@@ -44,11 +44,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let authorized = call.permit().group(Operation::Read, request.group_id);
     let outcome = match authorized {
-        Ok(()) => group::ask(call.core, request.group_id, Ask::Join(command)).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, Ask::Join(command)).await,
         Err(code) => Err(code),
     };
     let joined = match outcome {
-        Ok(Answer::Join(result)) => result.map_err(|(error, member)| (group::of_group(error), member)),
+        Ok(Answer::Join(result)) => {
+            result.map_err(|(error, member)| (group::from_group_error(error), member))
+        }
         Ok(other) => unreachable!("unexpected coordinator response to JoinGroup: {other:?}"),
         Err(code) => Err((code, member)),
     };
@@ -80,7 +82,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         },
     };
     debug_assert!(response.error_code != ErrorCode::None || response.generation_id > 0);
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 

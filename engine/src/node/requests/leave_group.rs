@@ -5,17 +5,17 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::leave_group::{MemberResult, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::group::{Answer, Ask, Leaver};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.members.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.members.len())?;
     let members = if version <= 2 {
         vec![Leaver { member: request.member_id.to_owned(), instance: None }]
     } else {
@@ -27,11 +27,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let command = Ask::Leave { group: request.group_id.to_owned(), members };
     let outcome = match call.permit().group(Operation::Read, request.group_id) {
-        Ok(()) => group::ask(call.core, request.group_id, command).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
     let left = match outcome {
-        Ok(Answer::Leave(result)) => result.map_err(group::of_group),
+        Ok(Answer::Leave(result)) => result.map_err(group::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to LeaveGroup: {other:?}"),
         Err(code) => Err(code),
     };
@@ -39,14 +39,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         Err(error_code) => Response { error_code, ..Response::default() },
         // These versions carry a single member, whose result is the top-level error code.
         Ok(left) if version <= 2 => {
-            let error_code = left.first().map_or(ErrorCode::None, |l| group::code(l.result));
+            let error_code = left.first().map_or(ErrorCode::None, |l| group::error_code(l.result));
             Response { error_code, ..Response::default() }
         }
         Ok(left) => Response {
             members: left
                 .into_iter()
                 .map(|l| MemberResult {
-                    error_code: group::code(l.result),
+                    error_code: group::error_code(l.result),
                     member_id: Cow::Owned(l.member),
                     group_instance_id: l.instance.map(Cow::Owned),
                 })
@@ -54,6 +54,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             ..Response::default()
         },
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

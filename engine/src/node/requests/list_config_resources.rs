@@ -9,24 +9,24 @@ use wire::describe_configs::{
 };
 use wire::list_config_resources::{ConfigResource, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 
 /// The resource types that version 1 accepts.
-const KNOWN: [i8; 5] =
+const RESOURCE_TYPES: [i8; 5] =
     [RESOURCE_TOPIC, RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP];
 
-pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request = call.decode()?;
     if let Err(code) = call.permit().cluster(Operation::DescribeConfigs) {
-        call.answer(&Response { error_code: code, ..Response::default() });
+        call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    let supported: &[i8] = if version == 0 { &[RESOURCE_CLIENT_METRICS] } else { &KNOWN };
+    let supported: &[i8] = if version == 0 { &[RESOURCE_CLIENT_METRICS] } else { &RESOURCE_TYPES };
     if request.resource_types.iter().any(|t| !supported.contains(t)) {
-        call.answer(&Response { error_code: ErrorCode::UnsupportedVersion, ..Response::default() });
+        call.respond(&Response { error_code: ErrorCode::UnsupportedVersion, ..Response::default() });
         return Ok(());
     }
     let is_requested = |t: i8| {
@@ -48,6 +48,6 @@ pub(crate) fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
     if is_requested(RESOURCE_TOPIC) {
         list(RESOURCE_TOPIC, catalog.image().topics().map(|t| t.name.clone()).collect());
     }
-    call.answer(&Response { config_resources, ..Response::default() });
+    call.respond(&Response { config_resources, ..Response::default() });
     Ok(())
 }

@@ -5,15 +5,15 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::list_groups::{ListedGroup, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let (mut groups, permit) = (Vec::new(), call.permit());
-    let can_describe_all = permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+    let can_describe_all = permit.allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     let mut error_code = ErrorCode::None;
     let matches_filter = |filter: &[&str], value: &str| {
         filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(value))
@@ -26,7 +26,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         for listed in list {
             if !matches_filter(&request.states_filter, listed.state)
                 || !matches_filter(&request.types_filter, listed.group_type)
-                || !(can_describe_all || permit.sees(Operation::Describe, ResourceType::Group, &listed.group))
+                || !(can_describe_all
+                    || permit.allows(Operation::Describe, ResourceType::Group, &listed.group))
             {
                 continue;
             }
@@ -41,6 +42,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     if error_code != ErrorCode::None {
         groups.clear();
     }
-    call.answer(&Response { groups, error_code, ..Response::default() });
+    call.respond(&Response { groups, error_code, ..Response::default() });
     Ok(())
 }

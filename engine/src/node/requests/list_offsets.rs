@@ -10,9 +10,9 @@ use wire::list_offsets::{
     PartitionResponse, Request, Response, Topic, TopicResponse,
 };
 
-use super::call::{Call, Pace, Refused};
+use super::call::{ApiCall, RequestError, RequestPacer};
 use super::fetch_plan::check_epoch;
-use super::{errors, named};
+use super::{errors, partition_lookup};
 use crate::base::PartitionKey;
 use crate::io::Runtime;
 use crate::metadata::Operation;
@@ -20,18 +20,18 @@ use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::shard::{FetchError, TimedOffset};
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     if request.replica_id >= 0 {
-        return Err(Refused::Replica);
+        return Err(RequestError::FromReplica);
     }
     let catalog = call.core.catalog();
     let (committed, permit) = (request.isolation_level == 1, call.permit());
     let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
-    let repeated = named::repeated(listed);
+    let repeated = partition_lookup::duplicates(listed);
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut pacer = Pace::begin(call.core);
+    let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let denied = permit.topic(Operation::Describe, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -47,7 +47,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
         topics.push(TopicResponse { name: Cow::Borrowed(topic.name), partitions });
     }
-    call.answer(&Response { topics, ..Response::default() });
+    call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 
@@ -74,7 +74,7 @@ async fn offset<R: Runtime>(
     if let Some(code) = check_epoch(requested.current_leader_epoch, state.leader_epoch.0) {
         return failed(code);
     }
-    if !is_known(requested.timestamp, version) {
+    if !is_supported_timestamp(requested.timestamp, version) {
         return failed(ErrorCode::UnsupportedVersion);
     }
     let key = PartitionKey { topic: entry.topic.id, index };
@@ -89,12 +89,12 @@ async fn offset<R: Runtime>(
             ..Default::default()
         },
         Ok(None) => failed(ErrorCode::None),
-        Err(error) => failed(errors::of_fetch(&error)),
+        Err(error) => failed(errors::from_fetch_error(&error)),
     }
 }
 
 /// Returns whether `timestamp` is a real timestamp or a special value that this version supports.
-fn is_known(timestamp: i64, version: i16) -> bool {
+fn is_supported_timestamp(timestamp: i64, version: i16) -> bool {
     match timestamp {
         LATEST | EARLIEST => true,
         MAX_TIMESTAMP => version >= 7,
@@ -111,8 +111,8 @@ async fn look_up<R: Runtime>(
     time: i64,
     committed: bool,
 ) -> Result<Option<TimedOffset>, FetchError> {
-    if !core.shard.is_shown(key) {
-        return Err(FetchError::Unsettled);
+    if !core.shard.high_watermark_reached_epoch_start(key) {
+        return Err(FetchError::HighWatermarkUnknown);
     }
     let bounds = core.shard.bounds(key)?;
     let at = |offset| Ok(Some(TimedOffset { offset, timestamp: -1, leader_epoch: bounds.leader_epoch }));

@@ -6,18 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire::list_partition_reassignments::{OngoingPartition, OngoingTopic, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
-use super::errors::told;
+use super::errors::error_fields;
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     if let Err(code) = call.permit().cluster(Operation::Describe) {
-        let (error_code, error_message) = told(Err(errors::of_permit(code)));
-        call.answer(&Response { error_code, error_message, ..Response::default() });
+        let (error_code, error_message) = error_fields(Err(errors::authorization_failure(code)));
+        call.respond(&Response { error_code, error_message, ..Response::default() });
         return Ok(());
     }
     let view = call.view();
@@ -29,7 +29,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         |name: &str, index| requested.as_ref().is_none_or(|requested| requested.contains(&(name, index)));
     let catalog = call.core.catalog();
     let mut topics: BTreeMap<&str, Vec<OngoingPartition>> = BTreeMap::new();
-    for topic in catalog.image().topics().filter(|_| !view.shows_cores()) {
+    for topic in catalog.image().topics().filter(|_| !view.is_core_direct()) {
         for (key, state) in topic.keyed().filter(|(_, state)| state.reassignment.is_some()) {
             if is_requested(&topic.name, key.index) {
                 topics.entry(&topic.name).or_default().push(OngoingPartition {
@@ -41,9 +41,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             }
         }
     }
-    let cores = if view.shows_cores() { call.core.node.cores } else { 0 };
+    let cores = if view.is_core_direct() { call.core.node.cores } else { 0 };
     for from in (0..cores).map(CoreId) {
-        for (key, to) in call.core.call(from, |core| async move { core.moves() }).await {
+        for (key, to) in call.core.call(from, |core| async move { core.pending_moves() }).await {
             let Some(entry) = catalog.topic_by_id(key.topic) else { continue };
             let name = entry.topic.name.as_str();
             if from == to || !is_requested(name, key.index) {
@@ -59,6 +59,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     let topics = topics.into_iter();
     let topics = topics.map(|(name, partitions)| OngoingTopic { name: Cow::Borrowed(name), partitions });
-    call.answer(&Response { topics: topics.collect(), ..Response::default() });
+    call.respond(&Response { topics: topics.collect(), ..Response::default() });
     Ok(())
 }

@@ -7,56 +7,59 @@ use regex::{Regex, RegexBuilder};
 use wire::ErrorCode;
 use wire::list_transactions::{Request, Response, TransactionState};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
-use crate::txn::{State, Transaction};
+use crate::txn::{Transaction, TxnState};
 
 /// The size limit of a compiled ID pattern, in bytes. Together with the ID's length, it bounds the matching time.
 const PATTERN_BYTES_MAX: usize = 32 << 10;
 
 /// The filters of one request.
 #[derive(Clone)]
-struct Filter {
+struct TransactionFilter {
     /// The valid states in the request's state filter.
-    states: BTreeSet<State>,
+    states: BTreeSet<TxnState>,
     /// Whether the request has a state filter, even one that contains only unknown states.
-    is_by_state: bool,
+    has_state_filter: bool,
     producers: BTreeSet<i64>,
     /// Matches transactions that started before this time, in milliseconds since the Unix epoch.
     started_before_ms: Option<i64>,
     pattern: Option<Regex>,
 }
 
-impl Filter {
-    fn passes(&self, id: &str, transaction: &Transaction) -> bool {
-        let is_open = transaction.started_ms >= 0 && transaction.state != State::Empty;
-        (!self.is_by_state || self.states.contains(&transaction.state))
+impl TransactionFilter {
+    fn matches(&self, id: &str, transaction: &Transaction) -> bool {
+        let is_open = transaction.started_ms >= 0 && transaction.state != TxnState::Empty;
+        (!self.has_state_filter || self.states.contains(&transaction.state))
             && (self.producers.is_empty() || self.producers.contains(&transaction.producer_id))
             && self.started_before_ms.is_none_or(|before| is_open && transaction.started_ms < before)
             && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }
 }
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.state_filters.len() + request.producer_id_filters.len())?;
+    RequestError::check_count(
+        ITEMS_PER_REQUEST_MAX,
+        request.state_filters.len() + request.producer_id_filters.len(),
+    )?;
     let unknown: BTreeSet<&str> =
-        request.state_filters.iter().copied().filter(|state| State::named(state).is_none()).collect();
+        request.state_filters.iter().copied().filter(|state| TxnState::from_name(state).is_none()).collect();
     let now_ms = call.core.now().wall.0;
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
     let compile_anchored =
         |pattern: &str| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
     let Ok(pattern) = pattern.map(compile_anchored).transpose() else {
         let error_code = ErrorCode::InvalidRegularExpression;
-        call.answer(&Response { error_code, ..Response::default() });
+        call.respond(&Response { error_code, ..Response::default() });
         return Ok(());
     };
-    let filter = Filter {
-        states: request.state_filters.iter().filter_map(|state| State::named(state)).collect(),
-        is_by_state: !request.state_filters.is_empty(),
+    let filter = TransactionFilter {
+        states: request.state_filters.iter().filter_map(|state| TxnState::from_name(state)).collect(),
+        has_state_filter: !request.state_filters.is_empty(),
         producers: request.producer_id_filters.iter().copied().collect(),
         started_before_ms: (request.duration_filter >= 0)
             .then(|| now_ms.saturating_sub(request.duration_filter)),
@@ -66,7 +69,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     for core in 0..call.core.node.cores {
         let filter = filter.clone();
         let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
-            core.transaction_list(|id, transaction| filter.passes(id, transaction))
+            core.transaction_list(|id, transaction| filter.matches(id, transaction))
         };
         let (list, is_loading) = call.core.call(CoreId(core), lookup).await;
         if is_loading {
@@ -83,9 +86,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     }
     let permit = call.permit();
     transaction_states.retain(|state: &TransactionState<'_>| {
-        permit.sees(Operation::Describe, ResourceType::TransactionalId, &state.transactional_id)
+        permit.allows(Operation::Describe, ResourceType::TransactionalId, &state.transactional_id)
     });
     let unknown_state_filters = unknown.into_iter().map(Cow::Borrowed).collect();
-    call.answer(&Response { error_code, unknown_state_filters, transaction_states, ..Response::default() });
+    call.respond(&Response { error_code, unknown_state_filters, transaction_states, ..Response::default() });
     Ok(())
 }

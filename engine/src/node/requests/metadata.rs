@@ -7,7 +7,7 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::metadata::{Broker, Partition, Request, RequestTopic, Response, Topic};
 
-use super::call::{Call, Pace, Refused};
+use super::call::{ApiCall, RequestError, RequestPacer};
 use super::create_topics::create;
 use super::permit::Permit;
 use super::{errors, operations};
@@ -18,19 +18,19 @@ use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
 use crate::node::requested_change::ChangeTimeout;
-use crate::node::view::View;
+use crate::node::view::ListenerView;
 
 /// The first version that can identify topics by ID.
 const VERSION_WITH_IDS: i16 = 12;
 
 /// A requested topic, identified by name or by ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Asked<'a> {
+enum RequestedTopic<'a> {
     Name(&'a str),
     Id(TopicId),
 }
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let listed = match &request.topics {
@@ -38,26 +38,27 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         Some(topics) => Some(topics.as_slice()),
         None => None,
     };
-    Refused::above(ITEMS_PER_REQUEST_MAX, listed.map_or(0, <[_]>::len))?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, listed.map_or(0, <[_]>::len))?;
     let has_unsupported_ids = version < VERSION_WITH_IDS
         && listed.is_some_and(|n| n.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()));
-    let requested = listed.map(asked);
+    let requested = listed.map(unique_topics);
     if let Some(requested) = requested.as_ref().filter(|_| !has_unsupported_ids) {
         create_missing(&call, &request, requested).await;
     }
     let catalog = call.core.catalog();
     let view = call.view();
-    let describer = Desk {
+    let describer = TopicDescriber {
         catalog: &catalog,
         view,
         permit: call.permit(),
-        tells_operations: request.include_topic_authorized_operations,
-        may_create: request.allow_auto_topic_creation && catalog.broker().auto_create_topics,
+        include_operations: request.include_topic_authorized_operations,
+        auto_create: request.allow_auto_topic_creation && catalog.broker().auto_create_topics,
     };
     let topics = match (listed, requested) {
-        (Some(listed), _) if has_unsupported_ids => listed.iter().map(too_early).collect(),
+        (Some(listed), _) if has_unsupported_ids => listed.iter().map(ids_unsupported).collect(),
         (_, Some(requested)) => {
-            let (mut described, mut pacer) = (Vec::with_capacity(requested.len()), Pace::begin(call.core));
+            let (mut described, mut pacer) =
+                (Vec::with_capacity(requested.len()), RequestPacer::begin(call.core));
             for requested in requested {
                 described.push(describer.look_up(requested));
                 pacer.step().await;
@@ -68,9 +69,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             let mut all: Vec<&Rc<TopicEntry>> = catalog.topics().collect();
             all.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
             all.retain(|entry| {
-                describer.permit.sees(Operation::Describe, ResourceType::Topic, &entry.topic.name)
+                describer.permit.allows(Operation::Describe, ResourceType::Topic, &entry.topic.name)
             });
-            all.into_iter().map(|entry| describer.found(entry)).collect()
+            all.into_iter().map(|entry| describer.describe(entry)).collect()
         }
     };
     let response = Response {
@@ -87,32 +88,36 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         cluster_id: Some(Cow::Owned(call.core.node.cluster_name())),
         controller_id: view.controller(),
         topics,
-        cluster_authorized_operations: operations::told(
+        cluster_authorized_operations: operations::if_requested(
             request.include_cluster_authorized_operations,
-            operations::of_cluster(&describer.permit),
+            operations::authorized_on_cluster(&describer.permit),
         ),
         ..Response::default()
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }
 
 /// Returns the requested topics without duplicates, as Kafka does. Otherwise a small request that repeats a large
 /// topic could produce a response of gigabytes. If any topic is requested by ID, those requested by name are ignored.
-fn asked<'a>(listed: &[RequestTopic<'a>]) -> Vec<Asked<'a>> {
+fn unique_topics<'a>(listed: &[RequestTopic<'a>]) -> Vec<RequestedTopic<'a>> {
     let by_id = listed.iter().any(|t| !t.topic_id.is_nil());
     let mut seen = BTreeSet::new();
     let requested = listed.iter().filter(|t| !by_id || !t.topic_id.is_nil()).map(|t| match t.name {
-        _ if by_id => Asked::Id(TopicId(t.topic_id)),
+        _ if by_id => RequestedTopic::Id(TopicId(t.topic_id)),
         // An entry with neither an ID nor a name gets the empty name, which matches no topic.
-        name => Asked::Name(name.unwrap_or_default()),
+        name => RequestedTopic::Name(name.unwrap_or_default()),
     });
     requested.filter(|&a| seen.insert(a)).collect()
 }
 
 /// Auto-creates missing topics that are requested by name, where allowed. A topic that cannot be created is reported
 /// like any other unknown topic.
-async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, requested: &[Asked<'_>]) {
+async fn create_missing<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    request: &Request<'_>,
+    requested: &[RequestedTopic<'_>],
+) {
     let (core, permit) = (call.core, call.permit());
     let catalog = core.catalog();
     if !request.allow_auto_topic_creation || !catalog.broker().auto_create_topics {
@@ -120,7 +125,7 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, r
     }
     let mut missing: Vec<CreateTopic> = Vec::new();
     for requested in requested {
-        let &Asked::Name(name) = requested else { break };
+        let &RequestedTopic::Name(name) = requested else { break };
         let should_create = !INTERNAL_TOPICS.contains(&name)
             && catalog.topic(name).is_none()
             && check_topic_name(name).is_ok()
@@ -137,7 +142,7 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, r
     let names: Vec<String> = missing.iter().map(|topic| topic.name.clone()).collect();
     match create(core, missing, false, ChangeTimeout::AUTO_CREATE).await {
         Ok(replies) => {
-            call.did(
+            call.audit_change(
                 "created topics",
                 names.iter().zip(&replies).filter(|(_, reply)| reply.is_ok()).map(|(name, _)| name),
             );
@@ -146,76 +151,76 @@ async fn create_missing<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, r
             }
         }
         Err(error) => {
-            errors::of_control(&error);
+            errors::from_control_error(&error);
         }
     }
 }
 
 /// Returns whether the client is authorized to auto-create this topic.
 fn may_create(permit: &Permit, name: &str) -> bool {
-    permit.sees(Operation::Describe, ResourceType::Topic, name)
-        && (permit.sees(Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
+    permit.allows(Operation::Describe, ResourceType::Topic, name)
+        && (permit.allows(Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
             || permit.topic(Operation::Create, name).is_ok())
 }
 
 /// Builds the topic entries of one response.
-struct Desk<'a> {
+struct TopicDescriber<'a> {
     catalog: &'a Catalog,
-    view: View<'a>,
+    view: ListenerView<'a>,
     permit: Permit,
-    tells_operations: bool,
+    include_operations: bool,
     /// Whether both the request and the broker allow auto-creation.
-    may_create: bool,
+    auto_create: bool,
 }
 
-impl Desk<'_> {
+impl TopicDescriber<'_> {
     fn operations(&self, name: &str) -> i32 {
         let authorized = || self.permit.operations(operations::TOPIC, ResourceType::Topic, name);
-        if self.tells_operations { authorized() } else { operations::told(false, 0) }
+        if self.include_operations { authorized() } else { operations::if_requested(false, 0) }
     }
 
-    fn found(&self, entry: &TopicEntry) -> Topic<'static> {
-        found(self.catalog, entry, self.view, self.operations(&entry.topic.name))
+    fn describe(&self, entry: &TopicEntry) -> Topic<'static> {
+        describe_topic(self.catalog, entry, self.view, self.operations(&entry.topic.name))
     }
 
-    fn look_up(&self, requested: Asked<'_>) -> Topic<'static> {
+    fn look_up(&self, requested: RequestedTopic<'_>) -> Topic<'static> {
         let entry = match requested {
-            Asked::Name(name) => self.catalog.topic(name),
-            Asked::Id(id) => self.catalog.topic_by_id(id),
+            RequestedTopic::Name(name) => self.catalog.topic(name),
+            RequestedTopic::Id(id) => self.catalog.topic_by_id(id),
         };
         let name = match requested {
-            Asked::Name(name) => Some(name),
-            Asked::Id(_) => entry.map(|entry| entry.topic.name.as_str()),
+            RequestedTopic::Name(name) => Some(name),
+            RequestedTopic::Id(_) => entry.map(|entry| entry.topic.name.as_str()),
         };
         let denied = name.and_then(|name| self.permit.topic(Operation::Describe, name).err());
-        let is_uncreated = entry.is_none() && self.may_create && !self.permit.is_free();
+        let is_uncreated = entry.is_none() && self.auto_create && !self.permit.allows_all();
         let denied = denied.or_else(|| {
             let name = name.filter(|name| is_uncreated && !may_create(&self.permit, name));
             name.map(|_| ErrorCode::TopicAuthorizationFailed)
         });
         match (denied, requested) {
-            (None, _) => look_up(entry.map(|entry| self.found(entry)), requested, || {
+            (None, _) => found_or_unknown(entry.map(|entry| self.describe(entry)), requested, || {
                 self.operations(name.unwrap_or_default())
             }),
             // Echo only what the client supplied, so that it cannot map IDs to names or names to IDs.
-            (Some(error_code), Asked::Name(name)) => {
+            (Some(error_code), RequestedTopic::Name(name)) => {
                 Topic { error_code, name: Some(Cow::Owned(name.to_owned())), ..Topic::default() }
             }
-            (Some(error_code), Asked::Id(id)) => {
+            (Some(error_code), RequestedTopic::Id(id)) => {
                 Topic { error_code, name: None, topic_id: id.0, ..Topic::default() }
             }
         }
     }
 }
 
-fn look_up(
+fn found_or_unknown(
     found: Option<Topic<'static>>,
-    requested: Asked<'_>,
+    requested: RequestedTopic<'_>,
     operations: impl Fn() -> i32,
 ) -> Topic<'static> {
     match (found, requested) {
         (Some(found), _) => found,
-        (None, Asked::Name(name)) => Topic {
+        (None, RequestedTopic::Name(name)) => Topic {
             error_code: match check_topic_name(name) {
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
                 Err(_) => ErrorCode::InvalidTopicException,
@@ -224,14 +229,14 @@ fn look_up(
             topic_authorized_operations: operations(),
             ..Topic::default()
         },
-        (None, Asked::Id(id)) => {
+        (None, RequestedTopic::Id(id)) => {
             Topic { error_code: ErrorCode::UnknownTopicId, name: None, topic_id: id.0, ..Topic::default() }
         }
     }
 }
 
 /// Builds the error that every topic gets when a request uses topic IDs in a version that does not support them.
-fn too_early(requested: &RequestTopic<'_>) -> Topic<'static> {
+fn ids_unsupported(requested: &RequestTopic<'_>) -> Topic<'static> {
     Topic {
         error_code: ErrorCode::InvalidRequest,
         name: Some(Cow::Owned(requested.name.unwrap_or_default().to_owned())),
@@ -240,7 +245,12 @@ fn too_early(requested: &RequestTopic<'_>) -> Topic<'static> {
     }
 }
 
-fn found(catalog: &Catalog, entry: &TopicEntry, view: View<'_>, operations: i32) -> Topic<'static> {
+fn describe_topic(
+    catalog: &Catalog,
+    entry: &TopicEntry,
+    view: ListenerView<'_>,
+    operations: i32,
+) -> Topic<'static> {
     let partitions = entry.topic.keyed().map(|(key, state)| Partition {
         partition_index: key.index,
         error_code: if view.leader(state) >= 0 { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },

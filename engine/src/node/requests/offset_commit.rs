@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::offset_commit::{PartitionResult, Request, Response, Topic, TopicResult};
 
-use super::call::{Call, Pace, Refused};
+use super::call::{ApiCall, RequestError, RequestPacer};
 use super::group;
 use crate::base::TopicId;
 use crate::group::{Answer, Ask, CommitAsk, CommitOffset, MemberRef};
@@ -14,17 +14,17 @@ use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let items = request.topics.iter().map(|t| t.partitions.len()).sum();
-    Refused::above(ITEMS_PER_REQUEST_MAX, items)?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, items)?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let group_denied = permit.group(Operation::Read, request.group_id).err();
     let mut offsets = Vec::with_capacity(items);
     // One entry per partition. `None` means that the coordinator determines the result.
     let mut early_errors: Vec<Option<ErrorCode>> = Vec::with_capacity(items);
-    let mut pacer = Pace::begin(call.core);
+    let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let (name, partitions, unknown) = resolve(&catalog, topic, version);
         let acl_name = if version >= 10 { name } else { Some(topic.name) };
@@ -60,20 +60,20 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let offset_count = offsets.len();
     let codes: Vec<ErrorCode> = if offset_count == 0 {
         Vec::new()
-    } else if call.core.node.standing.lost().is_some() {
+    } else if call.core.node.directory_status.lost_reason().is_some() {
         // The data directory is lost and no other coordinator has this log. A coordinator error would make clients
         // search until they time out.
         vec![ErrorCode::KafkaStorageError; offset_count]
     } else {
         let command =
             CommitAsk { who: member, knows_epochs: version >= 9, retention_ms, transaction: None, offsets };
-        match group::ask(call.core, request.group_id, Ask::Commit(command)).await {
-            Ok(Answer::Commit(results)) => results.into_iter().map(group::code).collect(),
+        match group::call_coordinator(call.core, request.group_id, Ask::Commit(command)).await {
+            Ok(Answer::Commit(results)) => results.into_iter().map(group::error_code).collect(),
             Ok(other) => unreachable!("unexpected coordinator response to OffsetCommit: {other:?}"),
             Err(code) => vec![code; offset_count],
         }
     };
-    let mut code = group::each_verdict(early_errors, codes);
+    let mut code = group::merge_error_codes(early_errors, codes);
     let topics = request.topics.iter().map(|topic| TopicResult {
         name: Cow::Borrowed(topic.name),
         topic_id: topic.topic_id,
@@ -84,7 +84,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             .collect(),
     });
     let topics = topics.collect();
-    call.answer(&Response { topics, ..Response::default() });
+    call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 

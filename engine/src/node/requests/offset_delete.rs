@@ -5,16 +5,16 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::offset_delete::{PartitionResult, Request, Response, TopicResult};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Answer, Ask};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     let permit = call.permit();
     let partitions: Vec<(String, i32)> = request
         .topics
@@ -28,22 +28,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         .collect();
     let command = Ask::DeleteOffsets { group: request.group_id.to_owned(), partitions };
     let outcome = match permit.group(Operation::Delete, request.group_id) {
-        Ok(()) => group::ask(call.core, request.group_id, command).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
     let results = match outcome {
-        Ok(Answer::DeleteOffsets(results)) => results.map_err(group::of_group),
+        Ok(Answer::DeleteOffsets(results)) => results.map_err(group::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to OffsetDelete: {other:?}"),
         Err(code) => Err(code),
     };
     let response = match results {
         Err(error_code) => Response { error_code, ..Response::default() },
         Ok(results) => {
-            call.did(
+            call.audit_change(
                 "deleted offsets of a group",
                 results.iter().any(Result::is_ok).then_some(request.group_id),
             );
-            let mut codes = results.into_iter().map(group::code);
+            let mut codes = results.into_iter().map(group::error_code);
             let topics = request.topics.iter().map(|t| TopicResult {
                 name: Cow::Borrowed(t.name),
                 partitions: t
@@ -51,7 +51,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                     .iter()
                     .map(|p| PartitionResult {
                         partition_index: p.partition_index,
-                        error_code: match permit.sees(Operation::Read, ResourceType::Topic, t.name) {
+                        error_code: match permit.allows(Operation::Read, ResourceType::Topic, t.name) {
                             true => codes.next().unwrap_or(ErrorCode::UnknownServerError),
                             false => ErrorCode::TopicAuthorizationFailed,
                         },
@@ -61,6 +61,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Response { topics: topics.collect(), ..Response::default() }
         }
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

@@ -10,9 +10,9 @@ use wire::offset_fetch::{
     TopicOffsets,
 };
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
-use super::group::{Place, Told};
+use super::group::{CoordinatorLocation, GroupResponseBudget};
 use crate::base::TopicId;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Committed, Fetched};
@@ -24,23 +24,23 @@ use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 const VERSION_WITH_ERROR: i16 = 2;
 
 /// A requested topic. `name` is `None` if the request used an unknown topic ID.
-struct Asked {
+struct RequestedTopic {
     name: Option<String>,
     id: Uuid,
     partitions: Vec<i32>,
 }
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     if version >= 8 {
-        Refused::above(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
+        RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.groups.len())?;
         let requested = request.groups.iter().flat_map(|g| g.topics.iter().flatten());
-        Refused::above(ITEMS_PER_REQUEST_MAX, requested.map(|t| t.partition_indexes.len()).sum())?;
+        RequestError::check_count(ITEMS_PER_REQUEST_MAX, requested.map(|t| t.partition_indexes.len()).sum())?;
         let mut groups = Vec::with_capacity(request.groups.len());
-        let mut budget = Told::default();
+        let mut budget = GroupResponseBudget::default();
         for group in &request.groups {
-            if !budget.is_new(group.group_id) {
+            if !budget.insert(group.group_id) {
                 continue;
             }
             if budget.is_full() {
@@ -49,15 +49,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 groups.push(GroupResult { group_id, error_code, ..GroupResult::default() });
                 continue;
             }
-            let result = of_group(&call, group, version, request.require_stable).await?;
-            budget.bytes += bytes_of(&result);
+            let result = fetch_group(&call, group, version, request.require_stable).await?;
+            budget.bytes += memory_bytes(&result);
             groups.push(result);
         }
-        call.answer(&Response { groups, ..Response::default() });
+        call.respond(&Response { groups, ..Response::default() });
         return Ok(());
     }
     let requested = request.topics.as_ref().map(|topics| {
-        let requested = |t: &wire::offset_fetch::Topic<'_>| Asked {
+        let requested = |t: &wire::offset_fetch::Topic<'_>| RequestedTopic {
             name: Some(t.name.to_owned()),
             id: Uuid::nil(),
             partitions: t.partition_indexes.clone(),
@@ -77,7 +77,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 .into_iter()
                 .map(|f| {
                     let ((committed_offset, committed_leader_epoch, metadata), error) =
-                        judged(denied, &f, stable);
+                        authorized_offset_fields(denied, &f, stable);
                     PartitionOffset {
                         partition_index: f.partition,
                         committed_offset,
@@ -90,11 +90,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     });
     let topics = topics.collect();
-    call.answer(&Response { topics, error_code: code, ..Response::default() });
+    call.respond(&Response { topics, error_code: code, ..Response::default() });
     Ok(())
 }
 
-fn bytes_of(result: &GroupResult<'_>) -> usize {
+fn memory_bytes(result: &GroupResult<'_>) -> usize {
     let partition = |p: &GroupPartitionOffset<'_>| {
         size_of::<GroupPartitionOffset<'_>>() + p.metadata.as_ref().map_or(0, |text| text.len())
     };
@@ -104,15 +104,15 @@ fn bytes_of(result: &GroupResult<'_>) -> usize {
     result.group_id.len() + result.topics.iter().map(topic).sum::<usize>()
 }
 
-async fn of_group<R: Runtime>(
-    call: &Call<'_, R>,
+async fn fetch_group<R: Runtime>(
+    call: &ApiCall<'_, R>,
     group: &Group<'_>,
     version: i16,
     require_stable: bool,
-) -> Result<GroupResult<'static>, Refused> {
+) -> Result<GroupResult<'static>, RequestError> {
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let requested = group.topics.as_ref().map(|topics| {
-        let requested = |t: &wire::offset_fetch::GroupTopic<'_>| Asked {
+        let requested = |t: &wire::offset_fetch::GroupTopic<'_>| RequestedTopic {
             name: match version {
                 10.. => catalog.topic_by_id(TopicId(t.topic_id)).map(|e| e.topic.name.clone()),
                 _ => Some(t.name.to_owned()),
@@ -134,7 +134,7 @@ async fn of_group<R: Runtime>(
         };
         let partitions = fetched.into_iter().map(|f| {
             let ((committed_offset, committed_leader_epoch, metadata), error) =
-                judged(denied, &f, require_stable);
+                authorized_offset_fields(denied, &f, require_stable);
             GroupPartitionOffset {
                 partition_index: f.partition,
                 committed_offset,
@@ -153,7 +153,7 @@ async fn of_group<R: Runtime>(
 }
 
 /// Keeps only the first occurrence of each partition, so that duplicates cannot inflate the response.
-fn each_once(mut requested: Vec<Asked>) -> Vec<Asked> {
+fn dedup_partitions(mut requested: Vec<RequestedTopic>) -> Vec<RequestedTopic> {
     let mut topics: BTreeMap<(Option<String>, Uuid), BTreeSet<i32>> = BTreeMap::new();
     for topic in &mut requested {
         let seen = topics.entry((topic.name.clone(), topic.id)).or_default();
@@ -164,15 +164,15 @@ fn each_once(mut requested: Vec<Asked>) -> Vec<Asked> {
 
 /// Returns a group's offsets by topic: those in `requested`, or all of them if it is `None`.
 async fn offsets<R: Runtime>(
-    call: &Call<'_, R>,
+    call: &ApiCall<'_, R>,
     group: &str,
     member: (Option<&str>, i32),
-    requested: Option<Vec<Asked>>,
-) -> Result<(Vec<(Asked, Vec<Fetched>)>, ErrorCode), Refused> {
+    requested: Option<Vec<RequestedTopic>>,
+) -> Result<(Vec<(RequestedTopic, Vec<Fetched>)>, ErrorCode), RequestError> {
     let permit = call.permit();
     if let Err(code) = permit.group(Operation::Describe, group) {
         // Up to version 1 each partition carries the error.
-        let none = |a: Asked| {
+        let none = |a: RequestedTopic| {
             let no_offset = |&partition: &i32| Fetched {
                 topic: String::new(),
                 partition,
@@ -186,8 +186,8 @@ async fn offsets<R: Runtime>(
         return Ok((requested.into_iter().flatten().filter(|_| is_old).map(none).collect(), code));
     }
     let items = requested.iter().flatten().map(|a| a.partitions.len()).sum();
-    Refused::above(ITEMS_PER_REQUEST_MAX, items)?;
-    let requested = requested.map(each_once);
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, items)?;
+    let requested = requested.map(dedup_partitions);
     let keys: Option<Vec<(String, i32)>> = requested.as_ref().map(|list| {
         let keys = list.iter().flat_map(|a| {
             let name = a.name.clone().filter(|n| n.len() <= TOPIC_NAME_BYTES_MAX).unwrap_or_default();
@@ -197,7 +197,7 @@ async fn offsets<R: Runtime>(
     });
     let fetched = match group::coordinator_of(call.core, group) {
         Err(unready) => Err(unready),
-        Ok(Place { partition, core: owner }) => {
+        Ok(CoordinatorLocation { partition, core: owner }) => {
             let group = group.to_owned();
             let (member, epoch) = (member.0.map(str::to_owned), member.1);
             let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
@@ -208,8 +208,8 @@ async fn offsets<R: Runtime>(
     };
     let (fetched, code) = match fetched {
         Ok(Ok(fetched)) => (fetched, ErrorCode::None),
-        Ok(Err(error)) => (Vec::new(), group::of_group(error)),
-        Err(unready) => (Vec::new(), group::of_unready(unready)),
+        Ok(Err(error)) => (Vec::new(), group::from_group_error(error)),
+        Err(unready) => (Vec::new(), group::from_unavailable(unready)),
     };
     if code != ErrorCode::None && call.version() >= VERSION_WITH_ERROR {
         // Return no partitions with the error. Clients would take offset -1 to mean "never committed" and skip unread
@@ -239,11 +239,13 @@ async fn offsets<R: Runtime>(
                 while let Some(more) = fetched.next_if(|f| f.topic == name) {
                     partitions.push(more);
                 }
-                if !permit.sees(Operation::Describe, ResourceType::Topic, &name) {
+                if !permit.allows(Operation::Describe, ResourceType::Topic, &name) {
                     continue;
                 }
-                topics
-                    .push((Asked { name: Some(name), id: Uuid::nil(), partitions: Vec::new() }, partitions));
+                topics.push((
+                    RequestedTopic { name: Some(name), id: Uuid::nil(), partitions: Vec::new() },
+                    partitions,
+                ));
             }
         }
     }
@@ -251,20 +253,20 @@ async fn offsets<R: Runtime>(
 }
 
 /// Like [`offset_fields`], but returns no offset if the client may not describe the topic.
-fn judged(
+fn authorized_offset_fields(
     denied: Option<ErrorCode>,
     fetched: &Fetched,
     require_stable: bool,
 ) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
     match denied {
         Some(code) => ((-1, -1, Cow::Borrowed("")), code),
-        None => fields(fetched, require_stable),
+        None => offset_fields(fetched, require_stable),
     }
 }
 
 /// Returns the committed offset, leader epoch and metadata. They are -1 and empty if nothing was committed, or if
 /// `require_stable` is set and an open transaction may still change the offset.
-fn fields(fetched: &Fetched, require_stable: bool) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
+fn offset_fields(fetched: &Fetched, require_stable: bool) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
     let no_offset = (-1, -1, Cow::Borrowed(""));
     if require_stable && fetched.is_unstable {
         return (no_offset, ErrorCode::UnstableOffsetCommit);

@@ -7,34 +7,35 @@ use std::rc::Rc;
 
 use wire::offset_for_leader_epoch::{EpochEndOffset, Request, Response, TopicResult};
 
-use super::call::{Call, Pace, Refused};
+use super::call::{ApiCall, RequestError, RequestPacer};
 use super::fetch_plan::check_epoch;
-use super::{errors, named};
+use super::{errors, partition_lookup};
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::core::Core;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().map(|t| t.partitions.len()))?;
+    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
     if request.replica_id >= 0 {
-        return Err(Refused::Replica);
+        return Err(RequestError::FromReplica);
     }
     let core = call.core.clone();
     let (catalog, permit) = (core.catalog(), call.permit());
-    let is_broker = permit.sees(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    let is_broker = permit.allows(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     let mut results = Vec::new();
     // The lookups for each core, with the index of each one's result.
     let mut per_core: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
-    let mut pacer = Pace::begin(call.core);
+    let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let denied = if is_broker { None } else { permit.topic(Operation::Describe, topic.topic).err() };
         for requested in &topic.partitions {
             pacer.step().await;
             let authorized = denied.map_or(Ok(()), Err);
-            let found =
-                authorized.and_then(|()| named::find_led(&core, &catalog, topic.topic, requested.partition));
+            let found = authorized.and_then(|()| {
+                partition_lookup::find_as_leader(&core, &catalog, topic.topic, requested.partition)
+            });
             let found = found.and_then(|found| {
                 match check_epoch(requested.current_leader_epoch, found.1.leader_epoch.0) {
                     Some(code) => Err(code),
@@ -66,7 +67,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
                 }
                 // The epoch is newer than the leader's. Its end offset is undefined, which is not an error.
                 Ok(None) => {}
-                Err(error) => results[index].error_code = errors::of_fetch(&error),
+                Err(error) => results[index].error_code = errors::from_fetch_error(&error),
             }
         }
     }
@@ -75,6 +76,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         topic: Cow::Borrowed(topic.topic),
         partitions: results.by_ref().take(topic.partitions.len()).collect(),
     });
-    call.answer(&Response { topics: topics.collect(), ..Response::default() });
+    call.respond(&Response { topics: topics.collect(), ..Response::default() });
     Ok(())
 }

@@ -37,14 +37,14 @@ pub(crate) const CLUSTER: i32 =
     CREATE | ALTER | DESCRIBE | CLUSTER_ACTION | DESCRIBE_CONFIGS | ALTER_CONFIGS | IDEMPOTENT_WRITE;
 
 /// Returns the client's authorized operations on the cluster, or none if it lacks DESCRIBE permission.
-pub(crate) fn of_cluster(permit: &Permit) -> i32 {
-    match permit.sees(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
+pub(crate) fn authorized_on_cluster(permit: &Permit) -> i32 {
+    match permit.allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         true => permit.operations(CLUSTER, ResourceType::Cluster, CLUSTER_NAME),
         false => 0,
     }
 }
 
 /// Returns `operations` if the client requested them, and otherwise the protocol's value for "omitted".
-pub(crate) fn told(requested: bool, operations: i32) -> i32 {
+pub(crate) fn if_requested(requested: bool, operations: i32) -> i32 {
     if requested { operations } else { OPERATIONS_NOT_ASKED }
 }

@@ -9,34 +9,34 @@ use uuid::Uuid;
 use wire::produce::{BatchIndexAndErrorMessage, PartitionData, PartitionResponse, Request, ResponseWriter};
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 
-use super::call::{Refused, Session};
+use super::call::{ConnectionState, RequestError};
 use super::errors;
 use super::permit::Permit;
-use super::produce_check::{Checked, check_aside, check_now};
-use super::produce_remote::{Remote, RemotePart};
-use super::produce_told::{timed, told_time};
+use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
+use super::produce_remote::{RemoteAppends, RemotePart};
+use super::produce_response::{log_append_time, timed};
 use crate::base::{CoreId, Now, PartitionKey, Present, TopicId, Verification};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::TopicEntry;
 use crate::node::connection::outbox::Outbox;
-use crate::node::connection::piece::Piece;
+use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
-use crate::node::mailbox::mail::Mail;
+use crate::node::mailbox::message::CoreMessage;
 use crate::node::measure::stages::Stage;
-use crate::node::purgatory::produce::{Acks, Taken, Then};
-use crate::node::transactions::produced::Admissions;
+use crate::node::purgatory::produce::{Acks, ProduceAppends, ProduceCompletion};
+use crate::node::transactions::admission::Admissions;
 use crate::record::{BatchError, BatchHeader};
 use crate::security::Quota;
 use crate::shard::{AppendError, Appended};
 
 /// The mailbox bytes charged for notifying another core of a rejected batch. This covers the batch header, the
 /// closure and the queue entry.
-const REFUSAL_BYTES: usize = 256;
+const REJECTION_MESSAGE_BYTES: usize = 256;
 
 /// State shared by all partitions of one Produce request.
-struct Shared<'a, R: Runtime> {
+struct ProduceContext<'a, R: Runtime> {
     core: &'a Rc<Core<R>>,
     now: Now,
     /// How far the true time may be ahead of `now`, in milliseconds.
@@ -50,28 +50,28 @@ struct Shared<'a, R: Runtime> {
 }
 
 /// The result for one batch: appended locally, to be forwarded to another core, or rejected.
-enum Outcome {
-    Here {
+enum BatchOutcome {
+    Local {
         key: PartitionKey,
         appended: Appended,
         append_time: i64,
     },
-    Elsewhere {
+    Remote {
         core: CoreId,
         key: PartitionKey,
         batch: Bytes,
         verification: Option<Verification>,
         append_time: i64,
     },
-    Refused {
+    Rejected {
         code: ErrorCode,
         error: Option<BatchError>,
     },
 }
 
-impl Outcome {
-    fn refused(code: ErrorCode) -> Outcome {
-        Outcome::Refused { code, error: None }
+impl BatchOutcome {
+    fn rejected(code: ErrorCode) -> BatchOutcome {
+        BatchOutcome::Rejected { code, error: None }
     }
 }
 
@@ -79,13 +79,13 @@ pub(crate) async fn serve<R: Runtime>(
     core: &Rc<Core<R>>,
     header: &RequestHeader<'_>,
     mut body: Reader<'_>,
-    out: &Rc<Outbox<Piece<R>>>,
-    session: &mut Session<R>,
-) -> Result<(), Refused> {
+    out: &Rc<Outbox<RecordBytes<R>>>,
+    session: &mut ConnectionState<R>,
+) -> Result<(), RequestError> {
     let version = header.api_version;
     let bytes = body.remaining();
     let request = Request::decode(version, &mut body)?;
-    let permit = Permit::of(core, &session.who);
+    let permit = Permit::of(core, &session.caller);
     // If the transactional ID is not authorized, every batch in the request is rejected.
     let id_denied =
         request.transactional_id.and_then(|id| permit.transactional_id(Operation::Write, id).err());
@@ -93,18 +93,19 @@ pub(crate) async fn serve<R: Runtime>(
     let admissions = match request.transactional_id {
         // Boxed so that transaction verification does not enlarge every connection's future.
         Some(id) if id_denied.is_none() => {
-            Box::pin(core.admit(&core.catalog(), id, version, &request, &permit)).await
+            Box::pin(core.admit_transactional_batches(&core.catalog(), id, version, &request, &permit)).await
         }
         _ => Admissions::default(),
     };
     let Present { now, later_max_ms } = core.shard.present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
-    let context = Shared { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };
+    let context =
+        ProduceContext { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };
     let arrived = out.arrived();
-    core.clocks.took(Stage::ProduceParse, arrived, context.now.mono);
+    core.clocks.record(Stage::ProduceParse, arrived, context.now.mono);
     let slot = (request.acks != 0).then(|| out.reserve());
     if slot.is_none() {
-        session.home.stay();
+        session.affinity.pin();
     }
     let catalog = core.catalog();
 
@@ -112,9 +113,10 @@ pub(crate) async fn serve<R: Runtime>(
     let frame = writer.begin_frame();
     ResponseHeader { correlation_id: header.correlation_id }.encode(ApiKey::Produce, version, &mut writer);
     let mut results = ResponseWriter::new(version, request.topic_data.len(), &mut writer);
-    let mut local_appends = Taken::new(Acks::of(request.acks, request.timeout_ms, context.now.mono));
+    let mut local_appends =
+        ProduceAppends::new(Acks::from_request(request.acks, request.timeout_ms, context.now.mono));
     let mut rejected = 0;
-    let mut remote = Remote::default();
+    let mut remote = RemoteAppends::default();
     for topic in &request.topic_data {
         let entry = if version >= 13 {
             catalog.topic_by_id(TopicId(topic.topic_id))
@@ -130,71 +132,76 @@ pub(crate) async fn serve<R: Runtime>(
         };
         for partition in &topic.partition_data {
             let outcome = match topic_denied {
-                Some(code) => Outcome::refused(code),
+                Some(code) => BatchOutcome::rejected(code),
                 None => context.append(entry, topic.topic_id, &partition).await,
             };
             let result = match outcome {
-                Outcome::Here { key, appended, append_time } => {
+                BatchOutcome::Local { key, appended, append_time } => {
                     local_appends.add(key, &appended, results.position());
                     accepted(partition.index, &appended, append_time)
                 }
-                Outcome::Elsewhere { core: owner, key, batch, verification, append_time } => {
+                BatchOutcome::Remote { core: owner, key, batch, verification, append_time } => {
                     let part = RemotePart { position: results.position(), append_time };
                     remote.add(core, owner, (key, batch, verification), part).await;
                     PartitionResponse { index: partition.index, ..PartitionResponse::default() }
                 }
-                Outcome::Refused { code, error } => {
+                BatchOutcome::Rejected { code, error } => {
                     rejected += 1;
-                    refusal(partition.index, code, error.as_ref())
+                    error_response(partition.index, code, error.as_ref())
                 }
             };
             results.partition(&result);
         }
     }
-    session.throttle.take(core, Quota::Produce, bytes as f64);
-    let throttle_time_ms = session.throttle.rest_ms(core);
+    session.throttle.charge_and_throttle(core, Quota::Produce, bytes as f64);
+    let throttle_time_ms = session.throttle.throttle_time_ms(core);
     results.finish(&wire::produce::ResponseEnd { throttle_time_ms, ..wire::produce::ResponseEnd::default() });
     writer.end_frame(frame);
     core.counters.produce_errors.add(rejected);
     let appended = core.monotonic();
-    core.clocks.took(Stage::ProduceAppend, context.now.mono, appended);
+    core.clocks.record(Stage::ProduceAppend, context.now.mono, appended);
 
     if !remote.is_empty() {
         remote.send(core, out, slot, version, writer, &local_appends, rejected > 0);
         return Ok(());
     }
     let Some(slot) = slot else {
-        out.buffers().give_writer(writer);
-        return if rejected == 0 { Ok(()) } else { Err(Refused::Silent) };
+        out.buffers().recycle_writer(writer);
+        return if rejected == 0 { Ok(()) } else { Err(RequestError::AcksZeroFailed) };
     };
     let reply = Reply::new(writer).timed(timed(arrived, appended));
     if local_appends.is_empty() {
         out.complete(slot, reply);
     } else {
-        core.acknowledge(&local_appends, appended, Then::Reply(out.clone(), slot, reply));
+        core.acknowledge(&local_appends, appended, ProduceCompletion::Reply(out.clone(), slot, reply));
     }
     Ok(())
 }
 
-impl<R: Runtime> Shared<'_, R> {
-    async fn append(&self, entry: Option<&Rc<TopicEntry>>, id: Uuid, data: &PartitionData<'_>) -> Outcome {
+impl<R: Runtime> ProduceContext<'_, R> {
+    async fn append(
+        &self,
+        entry: Option<&Rc<TopicEntry>>,
+        id: Uuid,
+        data: &PartitionData<'_>,
+    ) -> BatchOutcome {
         if !matches!(self.acks, -1..=1) {
-            return Outcome::refused(ErrorCode::InvalidRequiredAcks);
+            return BatchOutcome::rejected(ErrorCode::InvalidRequiredAcks);
         }
         let unknown =
             if self.version >= 13 { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-        let Some(entry) = entry else { return Outcome::refused(unknown) };
+        let Some(entry) = entry else { return BatchOutcome::rejected(unknown) };
         debug_assert!(
             self.version < 13 || entry.topic.id.0 == id,
             "catalog returned a topic with a different ID"
         );
         if entry.internal {
             // Only coordinators may write the logs that they replay.
-            return Outcome::refused(ErrorCode::InvalidTopicException);
+            return BatchOutcome::rejected(ErrorCode::InvalidTopicException);
         }
         let partition = usize::try_from(data.index).ok().and_then(|i| entry.topic.partitions.get(i));
         let Some(partition) = partition else {
-            return Outcome::refused(ErrorCode::UnknownTopicOrPartition);
+            return BatchOutcome::rejected(ErrorCode::UnknownTopicOrPartition);
         };
         let batch = data.records.as_bytes().unwrap_or_default();
         let key = PartitionKey { topic: entry.topic.id, index: data.index };
@@ -202,36 +209,37 @@ impl<R: Runtime> Shared<'_, R> {
         let is_leader = partition.leader == Some(self.core.node.id);
         if !is_leader || self.acks == -1 && !entry.has_enough_in_sync(partition) {
             // The rejection matters only on a replica, since no other broker can accept the producer's next batch.
-            if self.core.node.holds(partition) {
+            if self.core.node.has_replica(partition) {
                 // Boxed because this path is rare.
-                Box::pin(self.note_refused(owner, key, batch)).await;
+                Box::pin(self.record_rejection(owner, key, batch)).await;
             }
             let code = if is_leader { ErrorCode::NotEnoughReplicas } else { ErrorCode::NotLeaderOrFollower };
-            return Outcome::refused(code);
+            return BatchOutcome::rejected(code);
         }
         let settings = &entry.settings;
         let mut limits = settings.limits(self.version, self.now.wall);
         limits.in_transaction = self.in_transaction;
         limits.timestamp_after_max_ms = limits.timestamp_after_max_ms.saturating_add(self.later_max_ms);
-        let (checked, now) = match check_now(&self.core.inspector, settings, &limits, batch) {
+        let (checked, now) = match validate_inline(&self.core.inspector, settings, &limits, batch) {
             Ok(checked) => (checked, self.now),
             // Boxed so that this rare path does not enlarge every connection's future.
             Err(offload) => {
-                let checked = Box::pin(check_aside(self.core, settings, &limits, batch, offload)).await;
+                let checked =
+                    Box::pin(validate_offloaded(self.core, settings, &limits, batch, offload)).await;
                 (checked, self.core.now())
             }
         };
-        let Checked { batch, append_time } = match checked {
+        let ValidatedBatch { batch, append_time } = match checked {
             Ok(checked) => checked,
             Err(error) => {
-                return Outcome::Refused { code: errors::of_batch(&error), error: Some(error) };
+                return BatchOutcome::Rejected { code: errors::from_batch_error(&error), error: Some(error) };
             }
         };
         let verification = match self.admissions.get(key, &batch) {
             Some(Ok(verification)) => *verification,
             Some(Err(code)) => {
-                Box::pin(self.note_refused(owner, key, &batch)).await;
-                return Outcome::refused(*code);
+                Box::pin(self.record_rejection(owner, key, &batch)).await;
+                return BatchOutcome::rejected(*code);
             }
             None => None,
         };
@@ -242,34 +250,34 @@ impl<R: Runtime> Shared<'_, R> {
                 Cow::Borrowed(batch) => Bytes::copy_from_slice(batch),
                 Cow::Owned(batch) => Bytes::from(batch),
             };
-            return Outcome::Elsewhere { core: owner, key, batch, verification, append_time };
+            return BatchOutcome::Remote { core: owner, key, batch, verification, append_time };
         }
-        match self.append_here(now, key, &batch, verification).await {
-            Ok(appended) => Outcome::Here { key, appended, append_time },
-            Err(error) => Outcome::refused(errors::of_append(&error)),
+        match self.append_local(now, key, &batch, verification).await {
+            Ok(appended) => BatchOutcome::Local { key, appended, append_time },
+            Err(error) => BatchOutcome::rejected(errors::from_append_error(&error)),
         }
     }
 
     /// Records a rejected idempotent batch on the partition's core before the producer's later batches arrive there,
     /// so that they cannot be appended ahead of its retry.
-    async fn note_refused(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
+    async fn record_rejection(&self, owner: CoreId, key: PartitionKey, batch: &[u8]) {
         let Some(&header) = BatchHeader::peek(batch).filter(|header| header.producer_id() >= 0) else {
             return;
         };
         if owner == self.core.id {
-            return self.core.shard.refuse(key, &header);
+            return self.core.shard.record_rejected_batch(key, &header);
         }
         let from = self.core.id;
         let task = move |core: &Rc<Core<R>>| {
-            core.shard.refuse(key, &header);
-            core.mailbox.send(from, Mail::Taken(REFUSAL_BYTES));
+            core.shard.record_rejected_batch(key, &header);
+            core.mailbox.send(from, CoreMessage::Credit(REJECTION_MESSAGE_BYTES));
         };
         self.core.mailbox.until_space(owner).await;
-        self.core.mailbox.send_counted(owner, REFUSAL_BYTES, Box::new(task));
+        self.core.mailbox.send_counted(owner, REJECTION_MESSAGE_BYTES, Box::new(task));
     }
 
     /// Appends a batch on this core. Under backpressure the connection waits here, which preserves request order.
-    async fn append_here(
+    async fn append_local(
         &self,
         now: Now,
         key: PartitionKey,
@@ -278,9 +286,9 @@ impl<R: Runtime> Shared<'_, R> {
     ) -> Result<Appended, AppendError> {
         loop {
             match self.core.append_produced(now, key, batch, verification) {
-                Err(AppendError::NoRoom) => {
+                Err(AppendError::Backpressure) => {
                     self.core.counters.produce_waits.add(1);
-                    self.core.shard.room().await;
+                    self.core.shard.wait_for_capacity().await;
                 }
                 other => return other,
             }
@@ -292,13 +300,13 @@ fn accepted(index: i32, appended: &Appended, append_time: i64) -> PartitionRespo
     PartitionResponse {
         index,
         base_offset: appended.base_offset.0,
-        log_append_time_ms: told_time(appended, append_time),
+        log_append_time_ms: log_append_time(appended, append_time),
         log_start_offset: appended.log_start.0,
         ..PartitionResponse::default()
     }
 }
 
-fn refusal(index: i32, code: ErrorCode, error: Option<&BatchError>) -> PartitionResponse<'static> {
+fn error_response(index: i32, code: ErrorCode, error: Option<&BatchError>) -> PartitionResponse<'static> {
     let record_errors = error.map(BatchError::records).unwrap_or_default();
     let message = |position: usize| match error {
         Some(BatchError::Keyless { .. }) => {

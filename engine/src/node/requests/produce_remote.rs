@@ -11,16 +11,16 @@ use smallvec::SmallVec;
 use wire::{ErrorCode, Writer};
 
 use super::errors;
-use super::produce_told::{timed, told_time};
+use super::produce_response::{log_append_time, timed};
 use crate::base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey, Verification};
 use crate::io::Runtime;
-use crate::node::connection::outbox::{Outbox, Slot};
-use crate::node::connection::piece::Piece;
+use crate::node::connection::outbox::{Outbox, ResponseSlot};
+use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
-use crate::node::mailbox::mail::{Append, Mail};
-use crate::node::measure::counters::Reason;
-use crate::node::purgatory::produce::{AppendSink, Lacks, Taken, Then};
+use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
+use crate::node::measure::counters::CloseReason;
+use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
 use crate::shard::{AppendError, Appended};
 
 /// The part number that represents all appends on the connection's own core.
@@ -36,16 +36,16 @@ pub(crate) struct RemotePart {
 }
 
 /// A partition, its batch and, if the batch is transactional, its verification.
-type Batch = (PartitionKey, Bytes, Option<Verification>);
+type RemoteBatch = (PartitionKey, Bytes, Option<Verification>);
 
 /// Batches of one request that belong to other cores.
 #[derive(Default)]
-pub(crate) struct Remote {
-    batches: SmallVec<[(CoreId, Batch); 4]>,
+pub(crate) struct RemoteAppends {
+    batches: SmallVec<[(CoreId, RemoteBatch); 4]>,
     parts: SmallVec<[RemotePart; 4]>,
 }
 
-impl Remote {
+impl RemoteAppends {
     pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
@@ -55,7 +55,7 @@ impl Remote {
         &mut self,
         core: &Core<R>,
         owner: CoreId,
-        batch: Batch,
+        batch: RemoteBatch,
         part: RemotePart,
     ) {
         core.mailbox.until_space(owner).await;
@@ -68,15 +68,15 @@ impl Remote {
     pub(crate) fn send<R: Runtime>(
         self,
         core: &Core<R>,
-        out: &Rc<Outbox<Piece<R>>>,
-        slot: Option<Slot>,
+        out: &Rc<Outbox<RecordBytes<R>>>,
+        slot: Option<ResponseSlot>,
         version: i16,
         writer: Writer,
-        local_appends: &Taken,
+        local_appends: &ProduceAppends,
         has_errors: bool,
     ) {
         let parts = self.parts.len() as u32;
-        let pending = Rc::new(Pending {
+        let pending = Rc::new(PendingProduce {
             runtime: core.runtime.clone(),
             out: out.clone(),
             slot,
@@ -84,77 +84,81 @@ impl Remote {
             arrived: out.arrived(),
             head: RefCell::new(writer.into_head()),
             parts: self.parts,
-            left: Cell::new(parts + u32::from(!local_appends.is_empty())),
-            refused: Cell::new(has_errors),
+            remaining: Cell::new(parts + u32::from(!local_appends.is_empty())),
+            has_errors: Cell::new(has_errors),
         });
-        let op = core.mailbox.expect(pending.clone(), parts);
+        let op = core.mailbox.register_request(pending.clone(), parts);
         for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
-            let append = Append { op, part, acks: local_appends.acks(), key, batch, verification };
-            core.mailbox.send(owner, Mail::Append(append));
+            let append = CrossCoreAppend { op, part, acks: local_appends.acks(), key, batch, verification };
+            core.mailbox.send(owner, CoreMessage::Append(append));
         }
         if !local_appends.is_empty() {
             let local = Appended {
                 base_offset: Offset::ZERO,
                 end: Offset::ZERO,
                 log_start: Offset::ZERO,
-                first_time: None,
+                original_timestamp: None,
                 ticket: local_appends.ticket(),
                 leader_epoch: LeaderEpoch::default(),
             };
-            core.acknowledge(local_appends, core.monotonic(), Then::Part(pending, LOCAL_PART, local));
+            core.acknowledge(
+                local_appends,
+                core.monotonic(),
+                ProduceCompletion::Part(pending, LOCAL_PART, local),
+            );
         }
     }
 }
 
 /// A Produce request that is waiting for results from other cores.
-struct Pending<R: Runtime> {
+struct PendingProduce<R: Runtime> {
     runtime: R,
-    out: Rc<Outbox<Piece<R>>>,
-    slot: Option<Slot>,
+    out: Rc<Outbox<RecordBytes<R>>>,
+    slot: Option<ResponseSlot>,
     version: i16,
     arrived: Instant,
     head: RefCell<Vec<u8>>,
     parts: SmallVec<[RemotePart; 4]>,
-    left: Cell<u32>,
-    refused: Cell<bool>,
+    remaining: Cell<u32>,
+    has_errors: Cell<bool>,
 }
 
-impl<R: Runtime> AppendSink for Pending<R> {
-    fn appended(&self, part: u32, result: Result<Appended, AppendError>, failures: &Lacks) {
+impl<R: Runtime> AppendSink for PendingProduce<R> {
+    fn appended(&self, part: u32, result: Result<Appended, AppendError>, failures: &AckErrors) {
         if part == LOCAL_PART && result.is_err() {
             // The local journal failed after the local batches were already encoded as successful.
-            self.out.close(Reason::Offline);
+            self.out.close(CloseReason::Offline);
         } else if part != LOCAL_PART {
             self.fill(self.parts[part as usize], &result);
         }
         for (position, failure) in failures {
             // Other cores do not know positions in the response, so use the one stored for the part.
             let position = self.parts.get(part as usize).map_or(*position as usize, |part| part.position);
-            self.put(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
+            self.overwrite(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
         }
         if result.is_err() {
-            self.refused.set(true);
+            self.has_errors.set(true);
         }
-        self.left.set(self.left.get() - 1);
-        if self.left.get() == 0 {
+        self.remaining.set(self.remaining.get() - 1);
+        if self.remaining.get() == 0 {
             self.finish();
         }
     }
 }
 
-impl<R: Runtime> Pending<R> {
-    fn put(&self, at: usize, bytes: &[u8]) {
+impl<R: Runtime> PendingProduce<R> {
+    fn overwrite(&self, at: usize, bytes: &[u8]) {
         self.head.borrow_mut()[at..at + bytes.len()].copy_from_slice(bytes);
     }
 
     fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
         let (code, base, time, start) = match result {
-            Ok(a) => (ErrorCode::None, a.base_offset.0, told_time(a, part.append_time), a.log_start.0),
-            Err(error) => (errors::of_append(error), -1, -1, -1),
+            Ok(a) => (ErrorCode::None, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0),
+            Err(error) => (errors::from_append_error(error), -1, -1, -1),
         };
         let mut at = part.position + size_of::<i32>();
         let mut put = |bytes: &[u8]| {
-            self.put(at, bytes);
+            self.overwrite(at, bytes);
             at += bytes.len();
         };
         put(&code.code().to_be_bytes());
@@ -174,10 +178,10 @@ impl<R: Runtime> Pending<R> {
                 let timed = timed(self.arrived, self.runtime.monotonic());
                 self.out.complete(slot, Reply::new(writer).timed(timed));
             }
-            None => self.out.buffers().give_writer(writer),
+            None => self.out.buffers().recycle_writer(writer),
         }
-        if self.slot.is_none() && self.refused.get() {
-            self.out.close(Reason::SilentError);
+        if self.slot.is_none() && self.has_errors.get() {
+            self.out.close(CloseReason::SilentError);
         }
         self.out.flush();
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::describe_client_quotas::Entity;
 
-use super::errors::Fault;
+use super::errors::ApiError;
 use crate::metadata::{QuotaEntity, Quoted};
 
 const USER: &str = "user";
@@ -16,7 +16,7 @@ const IP: &str = "ip";
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Returns the entity's component of the given type, or `None` if the type is unknown.
-pub(crate) fn part<'a>(entity: &'a QuotaEntity, entity_type: &str) -> Option<&'a Option<Quoted>> {
+pub(crate) fn component<'a>(entity: &'a QuotaEntity, entity_type: &str) -> Option<&'a Option<Quoted>> {
     match entity_type {
         USER => Some(&entity.user),
         CLIENT_ID => Some(&entity.client_id),
@@ -28,7 +28,7 @@ pub(crate) fn part<'a>(entity: &'a QuotaEntity, entity_type: &str) -> Option<&'a
 /// Parses an entity from (type, name) pairs. A name of `None` selects the default for that type.
 pub(crate) fn parse<'a>(
     parts: impl Iterator<Item = (&'a str, Option<&'a str>)>,
-) -> Result<QuotaEntity, Fault> {
+) -> Result<QuotaEntity, ApiError> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let mut entity = QuotaEntity::default();
     for (entity_type, name) in parts {
@@ -62,7 +62,7 @@ pub(crate) fn parse<'a>(
 }
 
 /// Converts an entity to its wire format.
-pub(crate) fn told(entity: &QuotaEntity) -> Vec<Entity<'static>> {
+pub(crate) fn to_wire(entity: &QuotaEntity) -> Vec<Entity<'static>> {
     let parts = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
     let convert = |(entity_type, part): (&'static str, &Option<Quoted>)| {
         let entity_name = match part.as_ref()? {

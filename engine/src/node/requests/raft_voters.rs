@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use wire::ErrorCode;
 
-use super::errors::{Fault, of_control};
+use super::errors::{ApiError, from_control_error};
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::{Image, MetadataRecord, ReplicaKey, VoterSet};
@@ -17,8 +17,8 @@ pub(super) async fn change_voters<R: Runtime>(
     core: &Rc<Core<R>>,
     cluster: Option<&str>,
     timeout: ChangeTimeout,
-    decide: impl Fn(&Image, Vec<ReplicaKey>) -> Result<Vec<ReplicaKey>, Fault> + Send + 'static,
-) -> Result<(), Fault> {
+    decide: impl Fn(&Image, Vec<ReplicaKey>) -> Result<Vec<ReplicaKey>, ApiError> + Send + 'static,
+) -> Result<(), ApiError> {
     if cluster.is_some_and(|cluster| cluster != core.node.cluster_name()) {
         return Err((
             ErrorCode::InconsistentClusterId,
@@ -26,7 +26,7 @@ pub(super) async fn change_voters<R: Runtime>(
         ));
     }
     let initial_voters = core.clone().call(CoreId(0), |core| async move { core.voter_keys() }).await;
-    let change = core.change_within(timeout, move |catalog| {
+    let change = core.change_metadata_within(timeout, move |catalog| {
         // The bootstrap voters apply until a metadata record replaces them.
         let voters =
             catalog.image().voters().map_or_else(|| initial_voters.clone(), |set| set.voters.clone());
@@ -38,5 +38,5 @@ pub(super) async fn change_voters<R: Runtime>(
             Err(api_error) => (Vec::new(), Err(api_error)),
         }
     });
-    change.await.map_err(|error| of_control(&error))?
+    change.await.map_err(|error| from_control_error(&error))?
 }

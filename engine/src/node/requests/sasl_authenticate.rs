@@ -11,19 +11,19 @@ use auth::token::{Claims, KeySet, TokenError};
 use wire::ErrorCode;
 use wire::sasl_authenticate::{Request, Response};
 
-use super::call::{Call, Refused, Session};
+use super::call::{ApiCall, ConnectionState, RequestError};
 use crate::config::ListenerSecurity;
 use crate::io::Runtime;
 use crate::metadata::{CredentialKey, DelegationToken, Image};
 use crate::node::connection::outbox::Outbox;
-use crate::node::connection::piece::Piece;
+use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
 use crate::node::process::Node;
 use crate::security::{Book, LoginError, Said, live_hmac};
 
 /// The credentials that clients of one listener are authenticated against.
-struct Ledger<'a> {
+struct ListenerCredentials<'a> {
     image: &'a Image,
     security: &'a ListenerSecurity,
     node: &'a Node,
@@ -31,14 +31,14 @@ struct Ledger<'a> {
     now_ms: i64,
 }
 
-impl Ledger<'_> {
+impl ListenerCredentials<'_> {
     fn live_token(&self, id: &str) -> Option<&DelegationToken> {
         let token = self.image.tokens().get(id)?;
         live_hmac(token, self.node.settings.security.delegation.as_ref()?, self.now_ms).map(|_| &**token)
     }
 }
 
-impl Book for Ledger<'_> {
+impl Book for ListenerCredentials<'_> {
     fn is_password(&self, user: &str, password: &str) -> bool {
         // Compare even for an unknown user, so that timing does not reveal which users exist.
         let stored = self.security.passwords.get(user);
@@ -61,7 +61,9 @@ impl Book for Ledger<'_> {
         let rules = &self.security.tokens.as_ref().ok_or(TokenError::UnknownKey)?.rules;
         let mut claims = auth::token::verify(token, self.keys, rules, self.now_ms);
         match &mut claims {
-            Err(TokenError::UnknownKey) => _ = self.node.clients.keys_missed.fetch_add(1, Ordering::Relaxed),
+            Err(TokenError::UnknownKey) => {
+                _ = self.node.clients.unknown_key_count.fetch_add(1, Ordering::Relaxed)
+            }
             // The token was accepted only because of the clock skew allowance, so give its session the same
             // allowance.
             Ok(claims) if claims.expires_ms <= self.now_ms => claims.expires_ms += rules.skew_seconds * 1000,
@@ -76,21 +78,21 @@ impl Book for Ledger<'_> {
     }
 }
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     if call.session.login.as_ref().is_none_or(|login| !login.is_under_way()) {
         let error_message =
             Some(Cow::Borrowed("SaslAuthenticate request received after successful authentication"));
-        call.answer(&Response {
+        call.respond(&Response {
             error_code: ErrorCode::IllegalSaslState,
             error_message,
             ..Response::default()
         });
         return Ok(());
     }
-    match hear(call.core, call.session, request.auth_bytes) {
+    match process_message(call.core, call.session, request.auth_bytes) {
         Ok((step, lifetime)) => {
-            call.answer(&Response {
+            call.respond(&Response {
                 auth_bytes: Cow::Owned(step.answer),
                 session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
                 ..Response::default()
@@ -98,13 +100,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             Ok(())
         }
         Err(error) => {
-            refused(call.core, call.session).await;
-            call.answer(&Response {
+            record_failure_and_delay(call.core, call.session).await;
+            call.respond(&Response {
                 error_code: ErrorCode::SaslAuthenticationFailed,
                 error_message: Some(Cow::Owned(error.to_string())),
                 ..Response::default()
             });
-            Err(Refused::Login)
+            Err(RequestError::AuthenticationFailed)
         }
     }
 }
@@ -112,11 +114,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 /// Handles a raw SASL message, which clients send after SaslHandshake v0 with a length prefix and no request header.
 pub(crate) async fn serve_raw<R: Runtime>(
     core: &Rc<Core<R>>,
-    session: &mut Session<R>,
+    session: &mut ConnectionState<R>,
     message: &[u8],
-    out: &Outbox<Piece<R>>,
-) -> Result<(), Refused> {
-    match hear(core, session, message) {
+    out: &Outbox<RecordBytes<R>>,
+) -> Result<(), RequestError> {
+    match process_message(core, session, message) {
         Ok((step, _)) => {
             let mut writer = out.buffers().writer();
             let frame = writer.begin_frame();
@@ -126,23 +128,24 @@ pub(crate) async fn serve_raw<R: Runtime>(
             Ok(())
         }
         Err(_) => {
-            refused(core, session).await;
-            Err(Refused::Login)
+            record_failure_and_delay(core, session).await;
+            Err(RequestError::AuthenticationFailed)
         }
     }
 }
 
 /// Processes one SASL message. Returns the server's reply and the session lifetime, where zero means no expiry.
-fn hear<R: Runtime>(
+fn process_message<R: Runtime>(
     core: &Rc<Core<R>>,
-    session: &mut Session<R>,
+    session: &mut ConnectionState<R>,
     message: &[u8],
 ) -> Result<(Said, Duration), LoginError> {
     let node = &core.node;
     let (catalog, now) = (core.catalog(), core.now());
     let security = &node.settings.security.listeners[session.listener];
     let keys = node.clients.keys(session.listener);
-    let credentials = Ledger { image: catalog.image(), security, keys: &keys, node, now_ms: now.wall.0 };
+    let credentials =
+        ListenerCredentials { image: catalog.image(), security, keys: &keys, node, now_ms: now.wall.0 };
     let nonce = core.runtime.random_id().simple().to_string();
     let login = session.login.as_mut().ok_or(LoginError::NoMechanism)?;
     let step = login.hear(message, &credentials, &nonce)?;
@@ -155,15 +158,15 @@ fn hear<R: Runtime>(
     let mut caller = done.who(session.peer.ip());
     caller.until = lifetime.map(|lifetime| core.monotonic().after(lifetime));
     tracing::debug!(target: "audit", principal = &*caller.principal, address = %caller.address, "logged in");
-    session.who = Rc::new(caller);
+    session.caller = Rc::new(caller);
     core.counters.logins.add(1);
     Ok((step, lifetime.unwrap_or_default()))
 }
 
 /// Counts and audits a failed authentication, then sleeps to slow down password guessing.
-pub(super) async fn refused<R: Runtime>(core: &Core<R>, session: &Session<R>) {
+pub(super) async fn record_failure_and_delay<R: Runtime>(core: &Core<R>, session: &ConnectionState<R>) {
     core.counters.logins_refused.add(1);
     let attempt = session.login.as_ref().map_or("", |login| login.attempt());
-    core.audit.refused(core.now(), &session.who, "a login failed", attempt);
+    core.audit.refused(core.now(), &session.caller, "a login failed", attempt);
     core.runtime.sleep(core.node.settings.security.refusal_delay).await;
 }

@@ -6,14 +6,14 @@ use auth::sasl::Mechanism;
 use wire::ErrorCode;
 use wire::sasl_handshake::{Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::sasl_authenticate;
 use crate::io::Runtime;
 
 /// After a handshake of this version, clients send raw SASL messages instead of SaslAuthenticate requests.
-const VERSION_OF_RAW_WORDS: i16 = 0;
+const VERSION_WITH_RAW_SASL: i16 = 0;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     let security = &call.core.node.settings.security.listeners[call.session.listener];
@@ -22,22 +22,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         mechanisms: security.mechanisms.iter().map(|enabled| Cow::Borrowed(enabled.name())).collect(),
     };
     let Some(login) = &mut call.session.login else {
-        call.answer(&response(ErrorCode::IllegalSaslState));
+        call.respond(&response(ErrorCode::IllegalSaslState));
         return Ok(());
     };
     let enabled = Mechanism::named(request.mechanism).filter(|enabled| security.mechanisms.contains(enabled));
     let Some(mechanism) = enabled else {
         call.core.counters.logins_refused.add(1);
         let attempt = format!("mechanism {:.32} is not enabled on this listener", request.mechanism);
-        call.core.audit.refused(call.core.now(), &call.session.who, "a login failed", &attempt);
-        call.answer(&response(ErrorCode::UnsupportedSaslMechanism));
-        return Err(Refused::Login);
+        call.core.audit.refused(call.core.now(), &call.session.caller, "a login failed", &attempt);
+        call.respond(&response(ErrorCode::UnsupportedSaslMechanism));
+        return Err(RequestError::AuthenticationFailed);
     };
-    if login.choose(mechanism, version == VERSION_OF_RAW_WORDS).is_err() {
-        sasl_authenticate::refused(call.core, call.session).await;
-        call.answer(&response(ErrorCode::UnsupportedSaslMechanism));
-        return Err(Refused::Login);
+    if login.choose(mechanism, version == VERSION_WITH_RAW_SASL).is_err() {
+        sasl_authenticate::record_failure_and_delay(call.core, call.session).await;
+        call.respond(&response(ErrorCode::UnsupportedSaslMechanism));
+        return Err(RequestError::AuthenticationFailed);
     }
-    call.answer(&response(ErrorCode::None));
+    call.respond(&response(ErrorCode::None));
     Ok(())
 }

@@ -6,7 +6,7 @@
 use wire::ApiKey;
 
 /// The API keys that ApiVersions advertises. The request handler must dispatch each of them.
-pub(crate) const SERVED: &[ApiKey] = &[
+pub(crate) const SUPPORTED_APIS: &[ApiKey] = &[
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::ListOffsets,

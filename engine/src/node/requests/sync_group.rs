@@ -5,16 +5,16 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use wire::sync_group::{Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::group::{Answer, Ask, MemberRef, SyncAsk};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
-    Refused::above(ITEMS_PER_REQUEST_MAX, request.assignments.len())?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.assignments.len())?;
     let command = SyncAsk {
         who: MemberRef {
             group: request.group_id.to_owned(),
@@ -32,11 +32,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     };
     let authorized = call.permit().group(Operation::Read, request.group_id);
     let outcome = match authorized {
-        Ok(()) => group::ask(call.core, request.group_id, Ask::Sync(command)).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, Ask::Sync(command)).await,
         Err(code) => Err(code),
     };
     let synced = match outcome {
-        Ok(Answer::Sync(result)) => result.map_err(group::of_group),
+        Ok(Answer::Sync(result)) => result.map_err(group::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to SyncGroup: {other:?}"),
         Err(code) => Err(code),
     };
@@ -49,6 +49,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         },
         Err(error_code) => Response { error_code, ..Response::default() },
     };
-    call.answer(&response);
+    call.respond(&response);
     Ok(())
 }

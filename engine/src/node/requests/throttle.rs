@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use wire::ErrorCode;
 
-use super::errors::Fault;
+use super::errors::ApiError;
 use crate::base::Instant;
 use crate::io::Runtime;
 use crate::metadata::Quotas;
@@ -15,17 +15,17 @@ use crate::node::core::Core;
 use crate::security::{Limits, Quota};
 
 /// How often a throttled connection checks for a broker shutdown or a quota change.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The quota state of one connection. Empty while the cluster has no quotas.
 #[derive(Default)]
-pub(crate) struct Throttle(Option<Box<Held>>);
+pub(crate) struct Throttle(Option<Box<ThrottleState>>);
 
-struct Held {
+struct ThrottleState {
     client_id: String,
     quotas: Arc<Quotas>,
     limits: Limits,
-    rests_until: Instant,
+    throttled_until: Instant,
     /// Whether the connection has fetched before, and so has been notified of any throttling.
     has_fetched: bool,
 }
@@ -45,18 +45,18 @@ impl Throttle {
     /// Resolves the client's quotas at the start of a request and waits until any throttle time has elapsed.
     pub(crate) async fn begin<R: Runtime>(&mut self, core: &Core<R>, user: &str, client_id: &str) {
         loop {
-            self.renew(core, user, client_id);
-            let delay = self.rest(core);
+            self.refresh_limits(core, user, client_id);
+            let delay = self.remaining(core);
             if delay.is_zero() || core.is_stopping() {
                 break;
             }
-            core.runtime.sleep(delay.min(LOOK_EVERY)).await;
+            core.runtime.sleep(delay.min(POLL_INTERVAL)).await;
         }
         // A request's processing time is known only after it is handled, so the next response reports the throttling.
-        self.take(core, Quota::Requests, 0.0);
+        self.charge_and_throttle(core, Quota::Requests, 0.0);
     }
 
-    fn renew<R: Runtime>(&mut self, core: &Core<R>, user: &str, client_id: &str) {
+    fn refresh_limits<R: Runtime>(&mut self, core: &Core<R>, user: &str, client_id: &str) {
         let catalog = core.catalog();
         let quotas = catalog.image().quotas();
         if self
@@ -72,24 +72,24 @@ impl Throttle {
             .take()
             .filter(|state| Quota::ALL.iter().all(|&quota| state.limits.rate(quota) == limits.rate(quota)));
         let (throttled_until, has_fetched) =
-            unchanged.map_or((Instant(0), false), |state| (state.rests_until, state.has_fetched));
-        let state = Held {
+            unchanged.map_or((Instant(0), false), |state| (state.throttled_until, state.has_fetched));
+        let state = ThrottleState {
             client_id: client_id.to_owned(),
             quotas: quotas.clone(),
             limits,
-            rests_until: throttled_until,
+            throttled_until,
             has_fetched,
         };
         self.0 = (!quotas.is_empty()).then(|| Box::new(state));
     }
 
-    fn rest<R: Runtime>(&self, core: &Core<R>) -> Duration {
-        self.0.as_ref().map_or(Duration::ZERO, |state| state.rests_until.since(core.monotonic()))
+    fn remaining<R: Runtime>(&self, core: &Core<R>) -> Duration {
+        self.0.as_ref().map_or(Duration::ZERO, |state| state.throttled_until.since(core.monotonic()))
     }
 
     /// Returns the remaining throttle time, for the response's `throttle_time_ms`.
-    pub(crate) fn rest_ms<R: Runtime>(&self, core: &Core<R>) -> i32 {
-        i32::try_from(self.rest(core).as_millis()).unwrap_or(i32::MAX)
+    pub(crate) fn throttle_time_ms<R: Runtime>(&self, core: &Core<R>) -> i32 {
+        i32::try_from(self.remaining(core).as_millis()).unwrap_or(i32::MAX)
     }
 
     /// Returns the client's limit per second for `quota`, if it has one.
@@ -98,12 +98,17 @@ impl Throttle {
     }
 
     /// Records usage, which may be 0, and throttles the connection if `quota` is exceeded. Returns whether it is.
-    pub(crate) fn take<R: Runtime>(&mut self, core: &Core<R>, quota: Quota, amount: f64) -> bool {
+    pub(crate) fn charge_and_throttle<R: Runtime>(
+        &mut self,
+        core: &Core<R>,
+        quota: Quota,
+        amount: f64,
+    ) -> bool {
         let Some(state) = &mut self.0 else { return false };
         let now = core.monotonic();
         let delay = state.limits.take(quota, now, amount);
         core.counters.throttled.add((!delay.is_zero()).into());
-        state.rests_until = state.rests_until.max(now.after(delay));
+        state.throttled_until = state.throttled_until.max(now.after(delay));
         !delay.is_zero()
     }
 
@@ -111,7 +116,7 @@ impl Throttle {
     /// client is over its quota, so that reconnecting cannot bypass throttling.
     pub(crate) fn withholds_records<R: Runtime>(&mut self, core: &Core<R>) -> bool {
         let is_first = self.0.as_mut().is_some_and(|state| !std::mem::replace(&mut state.has_fetched, true));
-        is_first && self.take(core, Quota::Fetch, 0.0)
+        is_first && self.charge_and_throttle(core, Quota::Fetch, 0.0)
     }
 
     /// Charges partition creations or deletions to the controller mutation quota (KIP-599). A request of any size is
@@ -120,13 +125,13 @@ impl Throttle {
     /// # Errors
     /// Returns THROTTLING_QUOTA_EXCEEDED if the quota is exhausted and `can_reject` is set. Older clients do not
     /// support this error and are only throttled.
-    pub(crate) fn mutate<R: Runtime>(
+    pub(crate) fn charge_mutations<R: Runtime>(
         &mut self,
         core: &Core<R>,
         partitions: usize,
         can_reject: bool,
-    ) -> Result<(), Fault> {
-        if partitions > 0 && self.take(core, Quota::Mutations, 0.0) && can_reject {
+    ) -> Result<(), ApiError> {
+        if partitions > 0 && self.charge_and_throttle(core, Quota::Mutations, 0.0) && can_reject {
             return Err((
                 ErrorCode::ThrottlingQuotaExceeded,
                 "The throttling quota has been exceeded.".to_owned(),

@@ -3,20 +3,20 @@
 use wire::ErrorCode;
 
 use super::{errors, group};
-use crate::node::transactions::run::Refusal;
+use crate::node::transactions::run::TxnCoordinatorError;
 use crate::txn::TransactionError;
 
 /// Returns the error code for a failed transaction operation.
-pub(crate) fn of_refusal(failure: &Refusal) -> ErrorCode {
+pub(crate) fn from_failure(failure: &TxnCoordinatorError) -> ErrorCode {
     match failure {
-        Refusal::Transaction(error) => of_transaction(*error),
-        Refusal::Unready(unready) => group::of_unready(*unready),
-        Refusal::Control(error) => errors::of_control(error).0,
+        TxnCoordinatorError::Transaction(error) => from_transaction_error(*error),
+        TxnCoordinatorError::NotReady(unready) => group::from_unavailable(*unready),
+        TxnCoordinatorError::Control(error) => errors::from_control_error(error).0,
     }
 }
 
 /// Returns the error code for a request that the transaction coordinator rejected.
-pub(crate) fn of_transaction(error: TransactionError) -> ErrorCode {
+pub(crate) fn from_transaction_error(error: TransactionError) -> ErrorCode {
     match error {
         TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
         TransactionError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -35,6 +35,6 @@ pub(crate) fn of_transaction(error: TransactionError) -> ErrorCode {
 
 /// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH if `version` is older than `since`, the API version that
 /// introduced PRODUCER_FENCED.
-pub(crate) fn known(code: ErrorCode, version: i16, since: i16) -> ErrorCode {
+pub(crate) fn downgrade_fenced(code: ErrorCode, version: i16, since: i16) -> ErrorCode {
     if code == ErrorCode::ProducerFenced && version < since { ErrorCode::InvalidProducerEpoch } else { code }
 }

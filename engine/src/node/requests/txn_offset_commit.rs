@@ -7,31 +7,31 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::txn_offset_commit::{PartitionResult, Request, Response, Topic, TopicResult};
 
-use super::call::{Call, Pace, Refused};
-use super::group::Place;
-use super::{group, named};
+use super::call::{ApiCall, RequestError, RequestPacer};
+use super::group::CoordinatorLocation;
+use super::{group, partition_lookup};
 use crate::base::{CoreId, PartitionKey, ProducerEpoch, ProducerId, TopicId, Verification};
 use crate::group::{Answer, Ask, CommitAsk, CommitOffset, InTransaction, MemberRef};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
-use crate::node::cluster::word::Confirm;
+use crate::node::cluster::rpc_message::VerifyTxnRequest;
 use crate::node::core::Core;
-use crate::txn::Producer;
+use crate::txn::ProducerIdAndEpoch;
 
 /// The first version that supports topic IDs and STALE_MEMBER_EPOCH.
 const VERSION_WITH_IDS: i16 = 6;
 
 /// The first version that implicitly adds the offsets partition to the transaction.
-const VERSION_THAT_ADDS: i16 = 5;
+const VERSION_WITH_IMPLICIT_ADD: i16 = 5;
 
 /// The first version that supports TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 4;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    RequestError::check_item_counts(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
     let denied = permit
         .transactional_id(Operation::Write, request.transactional_id)
@@ -40,14 +40,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
     let mut offsets = Vec::new();
     // One entry per partition. `None` means that the coordinator determines the result.
     let mut early_errors: Vec<Option<ErrorCode>> = Vec::new();
-    let mut pacer = Pace::begin(call.core);
+    let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let name = denied.map_or_else(|| name_of(&catalog, topic, version), Err);
         let name = name.and_then(|name| permit.topic(Operation::Read, name).map(|()| name));
         for partition in &topic.partitions {
             pacer.step().await;
             let index = partition.partition_index;
-            let found = name.and_then(|name| named::find(&catalog, name, index).map(|_| name));
+            let found = name.and_then(|name| partition_lookup::find(&catalog, name, index).map(|_| name));
             early_errors.push(found.err());
             offsets.extend(found.ok().map(|name| CommitOffset {
                 topic: name.to_owned(),
@@ -59,7 +59,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         }
     }
     let codes = if offsets.is_empty() { Vec::new() } else { commit(&call, &request, offsets).await };
-    let mut code = group::each_verdict(early_errors, codes);
+    let mut code = group::merge_error_codes(early_errors, codes);
     let topics = request.topics.iter().map(|topic| TopicResult {
         name: Cow::Borrowed(topic.name),
         topic_id: topic.topic_id,
@@ -70,7 +70,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             .collect(),
     });
     let topics = topics.collect();
-    call.answer(&Response { topics, ..Response::default() });
+    call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 
@@ -83,33 +83,34 @@ fn name_of<'a>(catalog: &'a Catalog, topic: &Topic<'a>, version: i16) -> Result<
 }
 
 async fn commit<R: Runtime>(
-    call: &Call<'_, R>,
+    call: &ApiCall<'_, R>,
     request: &Request<'_>,
     offsets: Vec<CommitOffset>,
 ) -> Vec<ErrorCode> {
     let (version, count) = (call.version(), offsets.len());
     let fail_all = |code| vec![code; count];
-    let Place { partition, core: owner } = match group::coordinator_of(call.core, request.group_id) {
-        Ok(location) => location,
-        Err(unready) => return fail_all(group::of_unready(unready)),
-    };
-    let adds = version >= VERSION_THAT_ADDS;
+    let CoordinatorLocation { partition, core: owner } =
+        match group::coordinator_of(call.core, request.group_id) {
+            Ok(location) => location,
+            Err(unready) => return fail_all(group::from_unavailable(unready)),
+        };
+    let adds = version >= VERSION_WITH_IMPLICIT_ADD;
     let mut verification = match adds {
         true => Verification::ByEpoch,
-        false => last_known(call.core, owner, partition, request.producer_id).await,
+        false => begin_verification(call.core, owner, partition, request.producer_id).await,
     };
     if adds || call.core.catalog().broker().transactions.verifies_partitions {
-        let confirm = Confirm {
+        let confirm = VerifyTxnRequest {
             transactional_id: request.transactional_id.to_owned(),
-            producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
+            producer: ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch },
             adds,
             partitions: vec![(OFFSETS_TOPIC.to_owned(), partition)],
         };
-        let confirmed = call.core.confirm(confirm).await;
+        let confirmed = call.core.confirm_partitions(confirm).await;
         verification = verification.by(confirmed.coordinator_epoch);
         match confirmed.codes.first() {
             None | Some(ErrorCode::None) => {}
-            Some(code) => return fail_all(told(*code, version)),
+            Some(code) => return fail_all(map_verification_error(*code, version)),
         }
     }
     let command = CommitAsk {
@@ -128,9 +129,9 @@ async fn commit<R: Runtime>(
         }),
         offsets,
     };
-    match group::ask(call.core, request.group_id, Ask::Commit(command)).await {
+    match group::call_coordinator(call.core, request.group_id, Ask::Commit(command)).await {
         Ok(Answer::Commit(results)) => {
-            let code = |result| match group::code(result) {
+            let code = |result| match group::error_code(result) {
                 ErrorCode::StaleMemberEpoch if version < VERSION_WITH_IDS => ErrorCode::IllegalGeneration,
                 code => code,
             };
@@ -142,7 +143,7 @@ async fn commit<R: Runtime>(
 }
 
 /// Captures the producer's state on the group's offsets partition before the transaction coordinator is queried.
-async fn last_known<R: Runtime>(
+async fn begin_verification<R: Runtime>(
     core: &Rc<Core<R>>,
     owner: CoreId,
     partition: i32,
@@ -155,7 +156,7 @@ async fn last_known<R: Runtime>(
 }
 
 /// Maps a transaction verification error to a code that the producer can handle in this API version.
-fn told(code: ErrorCode, version: i16) -> ErrorCode {
+fn map_verification_error(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
         // These errors refer to the transaction coordinator. The producer has reached the correct group coordinator
         // and only needs to retry.

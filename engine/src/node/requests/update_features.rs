@@ -4,9 +4,9 @@
 use wire::ErrorCode;
 use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
 
-use super::call::{Call, Refused};
+use super::call::{ApiCall, RequestError};
 use super::errors;
-use super::errors::{Fault, told};
+use super::errors::{ApiError, error_fields};
 use crate::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
 use crate::io::Runtime;
 use crate::metadata::{
@@ -17,29 +17,29 @@ use crate::node::requested_change::ChangeTimeout;
 /// The upgrade type that does not allow a downgrade.
 const UPGRADE: i8 = 1;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    Refused::above_items(request.feature_updates.iter().map(|_| 1))?;
+    RequestError::check_item_counts(request.feature_updates.iter().map(|_| 1))?;
     if let Err(code) = call.permit().cluster(Operation::Alter) {
-        let (error_code, error_message) = told(Err(errors::of_permit(code)));
-        call.answer(&Response { error_code, error_message, ..Response::default() });
+        let (error_code, error_message) = error_fields(Err(errors::authorization_failure(code)));
+        call.respond(&Response { error_code, error_message, ..Response::default() });
         return Ok(());
     }
     let outcome = update(&call, &request, version).await;
     let applied = request.feature_updates.iter().filter(|_| outcome.is_ok() && !request.validate_only);
-    call.did(
+    call.audit_change(
         "altered features",
         applied.map(|update| format!("{}={}", update.feature, update.max_version_level)),
     );
-    let (error_code, error_message) = told(outcome);
+    let (error_code, error_message) = error_fields(outcome);
     let result = |feature: &str| FeatureResult {
         feature: feature.to_owned().into(),
         error_code,
         error_message: error_message.clone(),
     };
     let results = request.feature_updates.iter().map(|update| result(update.feature)).collect();
-    call.answer(&Response {
+    call.respond(&Response {
         error_code,
         error_message: error_message.clone(),
         results,
@@ -49,7 +49,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
 }
 
 /// Validates the updates and applies them atomically.
-async fn update<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, version: i16) -> Result<(), Fault> {
+async fn update<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    request: &Request<'_>,
+    version: i16,
+) -> Result<(), ApiError> {
     for update in &request.feature_updates {
         check(call.core.catalog().image(), update, version)?;
     }
@@ -64,18 +68,19 @@ async fn update<R: Runtime>(call: &Call<'_, R>, request: &Request<'_>, version: 
             .map(|update| update.max_version_level)
     };
     let (transactions, metadata) = (level_of(TRANSACTION_VERSION), level_of(METADATA_VERSION));
-    let change = call.core.change_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
-        let transactions =
-            transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
-                MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
-            });
-        let metadata = metadata.and_then(|level| upgrade_record(catalog.image(), level as u8));
-        (transactions.into_iter().chain(metadata).collect(), ())
-    });
-    change.await.map_err(|error| errors::of_control(&error))
+    let change =
+        call.core.change_metadata_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
+            let transactions =
+                transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
+                    MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
+                });
+            let metadata = metadata.and_then(|level| upgrade_record(catalog.image(), level as u8));
+            (transactions.into_iter().chain(metadata).collect(), ())
+        });
+    change.await.map_err(|error| errors::from_control_error(&error))
 }
 
-fn check(image: &Image, update: &FeatureUpdate<'_>, version: i16) -> Result<(), Fault> {
+fn check(image: &Image, update: &FeatureUpdate<'_>, version: i16) -> Result<(), ApiError> {
     let (name, level) = (update.feature, update.max_version_level);
     let invalid = |reason: String| {
         Err((ErrorCode::InvalidUpdateVersion, format!("{name:.249} cannot be set to {level}: {reason}")))

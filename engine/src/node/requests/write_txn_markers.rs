@@ -7,23 +7,23 @@ use std::collections::BTreeMap;
 use wire::ErrorCode;
 use wire::write_txn_markers::{MarkerResult, PartitionResult, Request, Response, TopicResult};
 
-use super::call::{Call, Pace, Refused};
-use super::named;
+use super::call::{ApiCall, RequestError, RequestPacer};
+use super::partition_lookup;
 use crate::base::PartitionKey;
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
-use crate::node::cluster::word::Marked;
+use crate::node::cluster::rpc_message::MarkerResults;
 use crate::shard;
 
-pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refused> {
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
-    Refused::above_items(topics.map(|topic| topic.partition_indexes.len()))?;
+    RequestError::check_item_counts(topics.map(|topic| topic.partition_indexes.len()))?;
     let (catalog, permit) = (call.core.catalog(), call.permit());
-    let is_admin = permit.sees(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
+    let is_admin = permit.allows(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
     let denied = if is_admin { None } else { permit.cluster(Operation::ClusterAction).err() };
     let mut markers = Vec::with_capacity(request.markers.len());
-    let mut pacer = Pace::begin(call.core);
+    let mut pacer = RequestPacer::begin(call.core);
     for requested in &request.markers {
         let marker = shard::Marker {
             producer_id: requested.producer_id,
@@ -34,7 +34,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         };
         let find = |topic: &str, index| match denied {
             Some(code) => Err(code),
-            None => named::find(&catalog, topic, index).map(|(key, _)| key),
+            None => partition_lookup::find(&catalog, topic, index).map(|(key, _)| key),
         };
         let listed = requested.topics.iter().flat_map(|t| t.partition_indexes.iter().map(|&i| (t.name, i)));
         let mut keys = Vec::new();
@@ -43,11 +43,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
             pacer.step().await;
         }
         let marked = match marker.producer_id >= 0 && marker.producer_epoch >= 0 {
-            true => call.core.mark_here(marker, keys).await,
-            false => Marked::new(),
+            true => call.core.write_local_markers(marker, keys).await,
+            false => MarkerResults::new(),
         };
         let marked: BTreeMap<PartitionKey, ErrorCode> = marked.into_iter().collect();
-        call.did(
+        call.audit_change(
             "ended a producer's transaction",
             marked.values().any(|code| !code.is_err()).then_some(requested.producer_id),
         );
@@ -65,6 +65,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: Call<'_, R>) -> Result<(), Refus
         });
         markers.push(MarkerResult { producer_id: requested.producer_id, topics: topics.collect() });
     }
-    call.answer(&Response { markers });
+    call.respond(&Response { markers });
     Ok(())
 }

@@ -4,22 +4,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::recovery_log::log_recovery;
 use super::setup::Setup;
-use super::told::tell;
 use crate::base::{Now, TopicId};
 use crate::config::BrokerSettings;
-use crate::controller::{Context, Start, read_only_image, start_records};
+use crate::controller::{BrokerStart, ControllerContext, read_only_image, start_records};
 use crate::io::Disk;
 use crate::metadata::{
     AppendError, Belongs, Broker, ConfigResource, Image, MetadataRecord, OpenError, ProgressFile, ReplicaKey,
     StartHistory, belongs, has_journals,
 };
 use crate::node::catalog::Catalog;
-use crate::node::cluster::founding::Membership;
+use crate::node::cluster::bootstrap::Membership;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::process::Node;
-use crate::quorum::{Member, Voter};
-use crate::shard::{LossPolicy, OwnJournal, RecoveryError, settle_places};
+use crate::quorum::{QuorumMember, Voter};
+use crate::shard::{CoreJournal, LossPolicy, RecoveryError, prepare_recovery};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
@@ -31,9 +31,9 @@ pub struct Booted<D: Disk> {
     /// The committed cluster metadata.
     pub image: Image,
     /// The journal that each core recovers, by core index.
-    pub journals: Vec<OwnJournal>,
+    pub journals: Vec<CoreJournal>,
     /// The quorum voter or observer, which core 0 takes.
-    pub member: Member<D>,
+    pub member: QuorumMember<D>,
     /// Deleted topics whose files may still exist.
     pub deleted: Vec<TopicId>,
 }
@@ -68,13 +68,13 @@ pub async fn boot<D: Disk>(
     let mut member = match read_only {
         Some(Belongs::To(voters)) => open_read_only(setup, disk, own, &voters).await?,
         Some(Belongs::Observes) => open_read_only(setup, disk, own, &[]).await?,
-        _ => Member::open(disk.clone(), own, &membership.voters).await?,
+        _ => QuorumMember::open(disk.clone(), own, &membership.voters).await?,
     };
     let deleted = member.take_deleted();
-    if let (Member::Voter(voter), [_]) = (&mut member, &membership.voters[..]) {
+    if let (QuorumMember::Voter(voter), [_]) = (&mut member, &membership.voters[..]) {
         let has_others = voter.image().sessions().any(|(node, _)| node != own.node);
         let is_fenced = voter.image().session(own.node).is_some_and(|session| session.is_fenced);
-        if membership.is_alone() && (has_others || is_fenced) {
+        if membership.is_standalone() && (has_others || is_fenced) {
             return Err(OpenError::HasOthers.into());
         }
         // Starting with empty metadata would drop every partition from the checkpoints.
@@ -82,11 +82,11 @@ pub async fn boot<D: Disk>(
             return Err(OpenError::Missing.into());
         }
         if !has_others {
-            say_start(setup, voter).await?;
+            append_start_records(setup, voter).await?;
         }
     }
-    let image = member.certain().clone();
-    let stored_progress = if membership.is_alone() { None } else { ProgressFile::read(disk).await };
+    let image = member.durable_image().clone();
+    let stored_progress = if membership.is_standalone() { None } else { ProgressFile::read(disk).await };
     let stored_progress = stored_progress.unwrap_or_default();
     let node = Arc::new(Node {
         cluster: image.cluster().unwrap_or(membership.cluster),
@@ -105,14 +105,14 @@ pub async fn boot<D: Disk>(
         slots: ConnectionSlots::new(setup.cores),
         read_only: setup.read_only,
         clients: setup.clients.clone(),
-        standing: setup.standing.clone(),
+        directory_status: setup.directory_status.clone(),
     });
     let hosted: Vec<_> = Catalog::new(image.clone(), &node).hosted(&node).collect();
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
     let (journals, report) =
-        settle_places(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
-    report.iter().for_each(|report| tell(None, report));
+        prepare_recovery(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
+    report.iter().for_each(|report| log_recovery(None, report));
     Ok(Booted { node, image, journals, member, deleted })
 }
 
@@ -122,12 +122,12 @@ async fn open_read_only<D: Disk>(
     disk: &D,
     own: ReplicaKey,
     voters: &[ReplicaKey],
-) -> Result<Member<D>, BootError> {
-    let member = Member::open(disk.clone(), own, voters).await?;
-    if member.certain().cluster().is_none() {
+) -> Result<QuorumMember<D>, BootError> {
+    let member = QuorumMember::open(disk.clone(), own, voters).await?;
+    if member.durable_image().cluster().is_none() {
         return Err(OpenError::Missing.into());
     }
-    let mut image = read_only_image(member.certain(), own.node);
+    let mut image = read_only_image(member.durable_image(), own.node);
     let broker = Broker { rack: setup.settings.rack.clone(), endpoints: setup.endpoints() };
     image.apply(&MetadataRecord::BrokerRegistered { node: own.node, broker }).map_err(AppendError::Unfit)?;
     tracing::warn!(
@@ -139,14 +139,14 @@ async fn open_read_only<D: Disk>(
 /// Adds this start to the directory's history.
 async fn record_start<D: Disk>(
     disk: &D,
-    member: &Member<D>,
+    member: &QuorumMember<D>,
     own: ReplicaKey,
     membership: &Membership,
 ) -> StartHistory {
-    if membership.is_alone() {
+    if membership.is_standalone() {
         return StartHistory::default();
     }
-    let image = member.certain();
+    let image = member.durable_image();
     let (cluster, registered) = (image.cluster().unwrap_or(membership.cluster), image.incarnation(own.node));
     let mut history =
         StartHistory::read(disk).await.unwrap_or_else(|| StartHistory::assumed(cluster, registered));
@@ -159,15 +159,15 @@ async fn record_start<D: Disk>(
 }
 
 /// Writes the startup records of a cluster's only broker. No other broker has partitions that they could move.
-async fn say_start<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), BootError> {
+async fn append_start_records<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), BootError> {
     let image = voter.image().clone();
-    let settings = settings_of(&setup.settings, &image);
-    let start = Start {
+    let settings = effective_settings(&setup.settings, &image);
+    let start = BrokerStart {
         cluster: setup.cluster,
         broker: Broker { rack: settings.rack.clone(), endpoints: setup.endpoints() },
         unclean: setup.unclean,
     };
-    let context = Context { image: &image, settings: &settings, cores: setup.cores };
+    let context = ControllerContext { image: &image, settings: &settings, cores: setup.cores };
     let records: Vec<MetadataRecord> = start_records(context, &start);
     for records in records.chunks(RECORDS_PER_APPEND) {
         voter.append(records).await?;
@@ -176,7 +176,7 @@ async fn say_start<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), B
 }
 
 /// The broker's settings with the dynamic overrides applied.
-fn settings_of(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
+fn effective_settings(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
     let none = BTreeMap::new();
     let all = image.configs(ConfigResource::AllBrokers).unwrap_or(&none);
     let this = image.configs(ConfigResource::Broker(broker.node_id)).unwrap_or(&none);
@@ -185,7 +185,8 @@ fn settings_of(broker: &BrokerSettings, image: &Image) -> BrokerSettings {
 
 /// A cluster member starts despite lost records, so that its replicated partitions can heal.
 fn loss_policy(node: &Node, image: &Image) -> LossPolicy {
-    let mut hosted = image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.holds(state));
+    let mut hosted =
+        image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.has_replica(state));
     if !node.has_peers(image) {
         LossPolicy::Refuse
     } else if hosted.all(|(_, state)| state.eligible().any(|other| other != node.id)) {

@@ -10,8 +10,8 @@
 //! | `tasks` | starting a core's background tasks |
 
 pub(crate) mod boot;
-pub(crate) mod core_up;
-pub(crate) mod given;
-pub(crate) mod jobs;
+pub(crate) mod core_args;
+pub(crate) mod lifecycle;
+mod recovery_log;
 pub(crate) mod setup;
-mod told;
+pub(crate) mod tasks;

@@ -7,10 +7,10 @@ use uuid::Uuid;
 
 use crate::config::{BrokerSettings, CleanerSettings, Listener};
 use crate::metadata::Endpoint;
-use crate::node::clients::Clients;
-use crate::node::connection::leases::TightCores;
+use crate::node::clients::ClientSecurity;
+use crate::node::connection::leases::ReadMemoryPressure;
+use crate::node::directory_status::DirectoryStatus;
 use crate::node::process::CoreDirect;
-use crate::node::standing::Standing;
 use crate::node::turns::last_write::LastWrite;
 use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits};
 
@@ -40,20 +40,20 @@ pub struct Setup {
     /// The interval of each core's timer tick.
     pub tick: Duration,
     /// The memory and journal limits of each core.
-    pub sizes: Sizes,
+    pub sizes: CoreSizes,
     /// Authentication and quota state.
-    pub clients: Arc<Clients>,
+    pub clients: Arc<ClientSecurity>,
     /// Whether the data directory is still present and writable.
-    pub standing: Arc<Standing>,
+    pub directory_status: Arc<DirectoryStatus>,
     /// When any core last made records durable.
-    pub writes: LastWrite,
+    pub last_write: LastWrite,
     /// How many cores are short of memory for reads.
-    pub tight_cores: TightCores,
+    pub tight_cores: ReadMemoryPressure,
 }
 
 /// The memory and journal limits of one core.
 #[derive(Clone, Copy, Debug)]
-pub struct Sizes {
+pub struct CoreSizes {
     /// The full size of a journal file, used once the load requires it.
     pub journal_bytes: u64,
     /// The size of the first journal file.

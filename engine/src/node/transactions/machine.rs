@@ -8,22 +8,26 @@ use wire::DecodeError;
 use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
 use crate::io::Runtime;
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
-use crate::node::coordinators::host::{Host, Hosts};
-use crate::node::coordinators::machine::{Machine, Unsaved, Wish, Write};
-use crate::node::coordinators::run::Hosted;
+use crate::node::coordinators::host::{CoordinatorHost, CoordinatorHosts};
+use crate::node::coordinators::machine::{
+    CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
+};
+use crate::node::coordinators::run::HostedCoordinator;
 use crate::node::core::Core;
-use crate::txn::{Answer, Ask, Coordinator, Effect, Ending, Replayed, TransactionError};
+use crate::txn::{
+    TransactionError, TxnCoordinator, TxnEffect, TxnMarkers, TxnReplayOutcome, TxnRequest, TxnResponse,
+};
 
-impl Machine for Coordinator {
+impl CoordinatorMachine for TxnCoordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const KIND: &'static str = "transaction";
-    type Request = Ask;
-    type Response = Answer;
-    type Effect = Effect;
-    type Task = Ending;
+    type Request = TxnRequest;
+    type Response = TxnResponse;
+    type Effect = TxnEffect;
+    type Task = TxnMarkers;
 
-    fn empty(catalog: &Catalog) -> Coordinator {
-        Coordinator::new(catalog.broker().transactions.clone(), catalog.image().transaction_version())
+    fn empty(catalog: &Catalog) -> TxnCoordinator {
+        TxnCoordinator::new(catalog.broker().transactions.clone(), catalog.image().transaction_version())
     }
 
     fn replay(
@@ -32,70 +36,83 @@ impl Machine for Coordinator {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<i16>, DecodeError> {
-        Ok(match Coordinator::replay(self, key, value)? {
-            Replayed::Applied => None,
-            Replayed::Unknown(version) => Some(version),
+        Ok(match TxnCoordinator::replay(self, key, value)? {
+            TxnReplayOutcome::Applied => None,
+            TxnReplayOutcome::Unknown(version) => Some(version),
         })
     }
 
-    fn loaded(&mut self, now: Now, _partition: PartitionKey, out: &mut Vec<Effect>) {
-        Coordinator::loaded(self, now, out);
+    fn loaded(&mut self, now: Now, _partition: PartitionKey, out: &mut Vec<TxnEffect>) {
+        TxnCoordinator::on_loaded(self, now, out);
     }
 
     fn update_metadata(&mut self, catalog: &Catalog) {
         let settings = catalog.broker().transactions.clone();
-        Coordinator::follow(self, settings, catalog.image().transaction_version());
+        TxnCoordinator::update_settings(self, settings, catalog.image().transaction_version());
     }
 
-    fn handle_request(&mut self, now: Now, token: Token, request: Ask, out: &mut Vec<Effect>) {
-        Coordinator::ask(self, now, token, request, out);
+    fn handle_request(&mut self, now: Now, token: Token, request: TxnRequest, out: &mut Vec<TxnEffect>) {
+        TxnCoordinator::handle_request(self, now, token, request, out);
     }
 
-    fn may_write(_: &Ask) -> bool {
+    fn may_write(_: &TxnRequest) -> bool {
         true
     }
 
-    fn appended(&mut self, now: Now, id: AppendId, result: Result<(), Unsaved>, out: &mut Vec<Effect>) {
+    fn appended(
+        &mut self,
+        now: Now,
+        id: AppendId,
+        result: Result<(), CoordinatorWriteError>,
+        out: &mut Vec<TxnEffect>,
+    ) {
         let result = result.map_err(|error| match error {
-            Unsaved::NotCoordinator => TransactionError::NotCoordinator,
-            Unsaved::TooLarge | Unsaved::Fenced | Unsaved::Ended | Unsaved::Full => {
-                TransactionError::UnknownServerError
-            }
+            CoordinatorWriteError::NotCoordinator => TransactionError::NotCoordinator,
+            CoordinatorWriteError::TooLarge
+            | CoordinatorWriteError::Fenced
+            | CoordinatorWriteError::TransactionEnded
+            | CoordinatorWriteError::TooManyTransactions => TransactionError::UnknownServerError,
         });
-        Coordinator::appended(self, now, id, result, out);
+        TxnCoordinator::on_appended(self, now, id, result, out);
     }
 
     fn next_deadline(&self) -> Option<Instant> {
-        Coordinator::next_deadline(self)
+        TxnCoordinator::next_deadline(self)
     }
 
-    fn tick(&mut self, now: Now, out: &mut Vec<Effect>) {
-        Coordinator::tick(self, now, out);
+    fn tick(&mut self, now: Now, out: &mut Vec<TxnEffect>) {
+        TxnCoordinator::tick(self, now, out);
     }
 
     fn expiration_interval(catalog: &Catalog) -> Duration {
         catalog.broker().transactions.expiration_check_interval
     }
 
-    fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
-        Coordinator::expire(self, now, out);
+    fn expire(&mut self, now: Now, out: &mut Vec<TxnEffect>) {
+        TxnCoordinator::expire(self, now, out);
     }
 
-    fn into_action(effect: Effect) -> Wish<Coordinator> {
+    fn into_action(effect: TxnEffect) -> CoordinatorAction<TxnCoordinator> {
         match effect {
-            Effect::Answer(token, response) => Wish::Answer(token, response),
-            Effect::Append(id, records) => Wish::Append(id, Write::Records(records)),
-            Effect::End(ending) => Wish::Errand(ending),
+            TxnEffect::Respond(token, response) => CoordinatorAction::Respond(token, response),
+            TxnEffect::Append(id, records) => {
+                CoordinatorAction::Append(id, CoordinatorWrite::Records(records))
+            }
+            TxnEffect::WriteMarkers(ending) => CoordinatorAction::Spawn(ending),
         }
     }
 }
 
-impl Hosted for Coordinator {
-    fn hosts<R: Runtime>(core: &Core<R>) -> &Hosts<Coordinator> {
+impl HostedCoordinator for TxnCoordinator {
+    fn hosts<R: Runtime>(core: &Core<R>) -> &CoordinatorHosts<TxnCoordinator> {
         &core.transactions
     }
 
-    fn spawn_task<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<Host<Coordinator>>, ending: Ending) {
-        core.runtime.spawn(core.clone().end_everywhere(host.clone(), ending));
+    fn spawn_task<R: Runtime>(
+        core: &Rc<Core<R>>,
+        host: &Rc<CoordinatorHost<TxnCoordinator>>,
+        ending: TxnMarkers,
+    ) {
+        core.runtime.spawn(core.clone().complete_transaction(host.clone(), ending));
     }
 }

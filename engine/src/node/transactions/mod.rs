@@ -9,8 +9,8 @@
 //! | `admission` | verifies transactional batches with the coordinator before they are appended |
 //! | `rpc` | marker writes and verification between brokers |
 
-pub(crate) mod brokers;
-pub(crate) mod ends;
+pub(crate) mod admission;
 pub(crate) mod machine;
-pub(crate) mod produced;
+pub(crate) mod markers;
+pub(crate) mod rpc;
 pub(crate) mod run;

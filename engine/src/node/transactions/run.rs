@@ -7,31 +7,33 @@ use crate::io::Runtime;
 use crate::metadata::Partition;
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
 use crate::node::control::ControlError;
-use crate::node::coordinators::host::Unready;
+use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
-use crate::node::requests::named;
-use crate::txn::{Ask, Coordinator, Producer, Transaction, TransactionError, What};
+use crate::node::requests::partition_lookup;
+use crate::txn::{
+    ProducerIdAndEpoch, Transaction, TransactionError, TxnCoordinator, TxnOperation, TxnRequest,
+};
 
 /// Why a request to a transaction coordinator failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum TxnCoordinatorError {
     /// The coordinator rejected the request.
     Transaction(TransactionError),
     /// The coordinator cannot serve requests now.
-    Unready(Unready),
+    NotReady(CoordinatorNotReady),
     /// No producer id could be allocated.
     Control(ControlError),
 }
 
-impl From<TransactionError> for Refusal {
-    fn from(error: TransactionError) -> Refusal {
-        Refusal::Transaction(error)
+impl From<TransactionError> for TxnCoordinatorError {
+    fn from(error: TransactionError) -> TxnCoordinatorError {
+        TxnCoordinatorError::Transaction(error)
     }
 }
 
-impl From<Unready> for Refusal {
-    fn from(error: Unready) -> Refusal {
-        Refusal::Unready(error)
+impl From<CoordinatorNotReady> for TxnCoordinatorError {
+    fn from(error: CoordinatorNotReady) -> TxnCoordinatorError {
+        TxnCoordinatorError::NotReady(error)
     }
 }
 
@@ -39,8 +41,10 @@ impl From<Unready> for Refusal {
 pub(crate) fn partition_of_transaction<'a>(
     catalog: &'a Catalog,
     transactional_id: &str,
-) -> Result<(i32, &'a Partition), Unready> {
-    catalog.keeper(TRANSACTIONS_TOPIC, transactional_id).ok_or(Unready::Unavailable)
+) -> Result<(i32, &'a Partition), CoordinatorNotReady> {
+    catalog
+        .coordinator_partition(TRANSACTIONS_TOPIC, transactional_id)
+        .ok_or(CoordinatorNotReady::Unavailable)
 }
 
 impl<R: Runtime> Core<R> {
@@ -48,11 +52,14 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// If this broker is not the coordinator.
-    fn coordinator_of_transaction(&self, transactional_id: &str) -> Result<(i32, CoreId), Unready> {
+    fn coordinator_of_transaction(
+        &self,
+        transactional_id: &str,
+    ) -> Result<(i32, CoreId), CoordinatorNotReady> {
         let catalog = self.catalog();
         let (partition, state) = partition_of_transaction(&catalog, transactional_id)?;
         if !self.node.leads(state) {
-            return Err(Unready::Unavailable);
+            return Err(CoordinatorNotReady::Unavailable);
         }
         Ok((partition, self.node.core_of(state)))
     }
@@ -61,24 +68,29 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// See [`TxnCoordinatorError`].
-    pub(crate) async fn transact(self: &Rc<Self>, mut request: Ask) -> Result<Producer, Refusal> {
+    pub(crate) async fn call_txn_coordinator(
+        self: &Rc<Self>,
+        mut request: TxnRequest,
+    ) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
             let (partition, at) = self.coordinator_of_transaction(&request.transactional_id)?;
             let attempt = request.clone();
             let work = move |core: Rc<Core<R>>| async move {
                 // Another broker may learn of a new topic first. If its partition were added now, this broker would
                 // treat it as deleted and skip its marker.
-                if matches!(&attempt.what, What::Add { partitions, .. } if !core.knows(partitions)) {
-                    return Err(Unready::Loading);
+                if matches!(&attempt.operation, TxnOperation::AddPartitions { partitions, .. } if !core.all_partitions_exist(partitions))
+                {
+                    return Err(CoordinatorNotReady::Loading);
                 }
-                core.ask_coordinator::<Coordinator>(partition, attempt).await
+                core.call_coordinator::<TxnCoordinator>(partition, attempt).await
             };
             match self.call(at, work).await? {
                 Err(TransactionError::NeedsProducerId) => {
-                    let id = self.producer_id().await.map_err(Refusal::Control)?;
-                    match &mut request.what {
-                        What::Begin { fresh, .. } | What::End { fresh, .. } => *fresh = Some(id),
-                        What::Add { .. } | What::Attest => {
+                    let id = self.allocate_producer_id().await.map_err(TxnCoordinatorError::Control)?;
+                    match &mut request.operation {
+                        TxnOperation::InitProducerId { new_producer_id: fresh, .. }
+                        | TxnOperation::EndTxn { new_producer_id: fresh, .. } => *fresh = Some(id),
+                        TxnOperation::AddPartitions { .. } | TxnOperation::ConfirmCoordinator => {
                             return Err(TransactionError::UnknownServerError.into());
                         }
                     }
@@ -88,9 +100,9 @@ impl<R: Runtime> Core<R> {
         }
     }
 
-    fn knows(&self, partitions: &[(String, i32)]) -> bool {
+    fn all_partitions_exist(&self, partitions: &[(String, i32)]) -> bool {
         let catalog = self.catalog();
-        partitions.iter().all(|(topic, index)| named::find(&catalog, topic, *index).is_ok())
+        partitions.iter().all(|(topic, index)| partition_lookup::find(&catalog, topic, *index).is_ok())
     }
 
     /// Calls `inspect` with a transactional ID's coordinator on this broker. Returns the coordinator
@@ -98,19 +110,19 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`].
-    pub(crate) async fn look_at_transaction<T: Send + 'static>(
+    pub(crate) async fn inspect_txn_coordinator<T: Send + 'static>(
         self: &Rc<Self>,
         transactional_id: &str,
-        inspect: impl FnOnce(&Coordinator) -> T + Send + 'static,
-    ) -> Result<(LeaderEpoch, T), Unready> {
+        inspect: impl FnOnce(&TxnCoordinator) -> T + Send + 'static,
+    ) -> Result<(LeaderEpoch, T), CoordinatorNotReady> {
         let (partition, at) = self.coordinator_of_transaction(transactional_id)?;
         let inspect = move |core: Rc<Core<R>>| async move {
             let host = core.transactions.host(partition)?;
             let epoch = host.epoch;
             if core.shard.follows(host.key, epoch) {
-                return Err(Unready::Unavailable);
+                return Err(CoordinatorNotReady::Unavailable);
             }
-            Ok((epoch, core.transactions.look(partition, inspect)?))
+            Ok((epoch, core.transactions.inspect(partition, inspect)?))
         };
         self.call(at, inspect).await
     }
@@ -121,7 +133,7 @@ impl<R: Runtime> Core<R> {
         filter: impl Fn(&str, &Transaction) -> bool,
     ) -> (Vec<(String, Transaction)>, bool) {
         let mut list = Vec::new();
-        let all_loaded = self.transactions.look_at_all(|coordinator| {
+        let all_loaded = self.transactions.inspect_all(|coordinator| {
             let found = coordinator.list().filter(|(id, transaction)| filter(id, transaction));
             list.extend(found.map(|(id, transaction)| (id.to_owned(), transaction.clone())));
         });

@@ -7,7 +7,7 @@
 //! | `queue` | first-in, first-out order for waiting tasks |
 //! | `last_write` | detection of an idle broker |
 
-pub(crate) mod alone;
 pub(crate) mod last_write;
-pub(crate) mod places;
+pub(crate) mod local_lock;
+pub(crate) mod offload;
 pub(crate) mod queue;

@@ -47,10 +47,10 @@
 //! The open block is the last, partial 4 KiB block of the active segment. It is stored here instead of in the segment,
 //! so a block with acknowledged records is never rewritten unless another copy exists.
 
-use super::shown;
+use super::high_watermarks;
 use crate::base::{CoreId, LeaderEpoch, Offset, PartitionKey, TopicId};
 use crate::io::{BLOCK, FileName};
-use crate::journal::ShownTo;
+use crate::journal::HighWatermarkEntry;
 use crate::log::index::AbortedIndexes;
 use crate::log::{Damages, IndexTail, LeaderEpochs, ProducerTable, Segments};
 use crate::partition::stored::PartitionState;
@@ -65,7 +65,7 @@ pub(crate) const MAGIC: [u8; 8] = *b"RLCHKPT1";
 const MAGIC_WITH_TRANSACTIONS: [u8; 8] = *b"RLCHKPT2";
 
 /// Marks a checkpoint with `.txnindex` checksums, which older releases would otherwise mistake for corruption.
-const MAGIC_WITH_SUMS: [u8; 8] = *b"RLCHKPT3";
+const MAGIC_WITH_CHECKSUMS: [u8; 8] = *b"RLCHKPT3";
 
 /// The position of the version digit in the magic. The bytes before it are the same in all versions.
 const VERSION_AT: usize = 7;
@@ -76,9 +76,9 @@ pub(crate) const CRC_AT: usize = 54;
 
 const SEALED: u8 = 1;
 
-const FENCED: u8 = 2;
+const QUARANTINED: u8 = 2;
 
-const DAMAGED: u8 = 4;
+const CORRUPT_RANGES: u8 = 4;
 
 const GAPS: u8 = 8;
 
@@ -95,8 +95,8 @@ impl PartitionState {
         let flag = |set: bool, flag: u8| u8::from(set) * flag;
         out.push(
             flag(self.sealed, SEALED)
-                | flag(self.fenced, FENCED)
-                | flag(!self.damages.is_empty(), DAMAGED)
+                | flag(self.quarantined, QUARANTINED)
+                | flag(!self.corrupt_ranges.is_empty(), CORRUPT_RANGES)
                 | flag(self.gaps, GAPS)
                 | flag(self.cleaned > Offset::ZERO, COMPACTED)
                 | flag(self.has_transactions(), TRANSACTIONS),
@@ -114,8 +114,8 @@ impl PartitionState {
             out.extend(start.start.0.to_be_bytes());
         }
         self.producers.encode(out);
-        if !self.damages.is_empty() {
-            self.damages.encode(out);
+        if !self.corrupt_ranges.is_empty() {
+            self.corrupt_ranges.encode(out);
         }
         if self.has_transactions() {
             self.aborted.encode(out);
@@ -156,7 +156,7 @@ impl PartitionState {
         let (producers, used) = ProducerTable::decode(&bytes[at..]).ok()?;
         at += used;
         let mut damages = Damages::new();
-        if flags & DAMAGED != 0 {
+        if flags & CORRUPT_RANGES != 0 {
             let (read, used) = Damages::decode(&bytes[at..]).ok()?;
             damages = read;
             at += used;
@@ -180,9 +180,9 @@ impl PartitionState {
             segments,
             open,
             sealed: flags & SEALED != 0,
-            fenced: flags & FENCED != 0,
+            quarantined: flags & QUARANTINED != 0,
             gaps: flags & GAPS != 0,
-            damages,
+            corrupt_ranges: damages,
             index: index_tail,
             cleaned: Offset(cleaned),
             epochs,
@@ -207,7 +207,7 @@ pub struct Checkpoint {
     /// The state of each of the core's partitions.
     pub partitions: Vec<PartitionState>,
     /// The high watermarks of the replicated partitions.
-    pub shown: Vec<ShownTo>,
+    pub high_watermarks: Vec<HighWatermarkEntry>,
 }
 
 /// Encodes one partition in checkpoint format, as the payload of a `state` journal entry.
@@ -224,7 +224,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Option<PartitionState> {
 
 /// The header fields of a checkpoint that is about to be written.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CheckpointHead {
+pub(crate) struct CheckpointHeader {
     pub(crate) core: CoreId,
     pub(crate) generation: u64,
     pub(crate) included: u64,
@@ -248,7 +248,7 @@ pub(crate) fn begin(out: &mut Vec<u8>) {
 pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
     let has_checksums = partition.aborted.has_sums() || partition.index.aborted.has_sums();
     let needed = match partition.has_transactions() {
-        true if has_checksums => MAGIC_WITH_SUMS,
+        true if has_checksums => MAGIC_WITH_CHECKSUMS,
         true => MAGIC_WITH_TRANSACTIONS,
         false => MAGIC,
     };
@@ -257,13 +257,13 @@ pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
 }
 
 /// Whether `bytes` starts with the magic of a supported checkpoint version.
-pub(crate) fn is_known(bytes: &[u8]) -> bool {
-    [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_SUMS].iter().any(|magic| bytes.starts_with(magic))
+pub(crate) fn is_supported_version(bytes: &[u8]) -> bool {
+    [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_CHECKSUMS].iter().any(|magic| bytes.starts_with(magic))
 }
 
 /// Fills in the header. Returns false if the checkpoint is too large for recovery to read and must not be written.
 #[must_use]
-pub(crate) fn seal(out: &mut [u8], head: &CheckpointHead, partitions: u32) -> bool {
+pub(crate) fn seal(out: &mut [u8], head: &CheckpointHeader, partitions: u32) -> bool {
     if out.len() as u64 > CHECKPOINT_BYTES_MAX {
         return false;
     }
@@ -290,14 +290,14 @@ pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<u64> {
 
 /// Whether `bytes` starts with a checkpoint magic of an unknown version.
 pub(crate) fn is_newer(bytes: &[u8]) -> bool {
-    bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_known(bytes)
+    bytes.starts_with(&MAGIC[..VERSION_AT]) && !is_supported_version(bytes)
 }
 
 /// Whether a checkpoint of an unknown version has the checksum of a known one, so that no later release wrote it.
 pub(crate) fn has_corrupt_version(bytes: &[u8]) -> bool {
     let rest = bytes.get(MAGIC.len()..).unwrap_or_default();
     let verifies_as = |magic: &[u8; 8]| Checkpoint::decode(&[&magic[..], rest].concat()).is_some();
-    rest.is_empty() || [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_SUMS].iter().any(verifies_as)
+    rest.is_empty() || [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_CHECKSUMS].iter().any(verifies_as)
 }
 
 impl Checkpoint {
@@ -308,8 +308,8 @@ impl Checkpoint {
         let header = bytes.get(..HEADER_BYTES)?;
         let body = bytes[HEADER_BYTES..].get(..usize::try_from(u64_at(42)?).ok()?)?;
         let crc = u32::from_be_bytes(header[CRC_AT..].try_into().ok()?);
-        let is_valid =
-            is_known(header) && crc == crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
+        let is_valid = is_supported_version(header)
+            && crc == crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
         if !is_valid {
             return None;
         }
@@ -319,7 +319,7 @@ impl Checkpoint {
             next_sequence: u64_at(26)?,
             incarnation: u64_at(34)?,
             partitions: Vec::new(),
-            shown: shown::read(&bytes[HEADER_BYTES + body.len()..], u64_at(8)?),
+            high_watermarks: high_watermarks::read(&bytes[HEADER_BYTES + body.len()..], u64_at(8)?),
         };
         let count = u32::from_be_bytes(header[50..54].try_into().ok()?);
         let mut at = 0;
@@ -339,8 +339,13 @@ mod tests {
 
     #[test]
     fn oversized_checkpoint_is_rejected() {
-        let head =
-            CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
+        let head = CheckpointHeader {
+            core: CoreId(0),
+            generation: 1,
+            included: 0,
+            next_sequence: 1,
+            incarnation: 1,
+        };
         let mut out = vec![0; CHECKPOINT_BYTES_MAX as usize + 1];
         out[..MAGIC.len()].copy_from_slice(&MAGIC);
         assert!(!seal(&mut out, &head, 0));
@@ -351,8 +356,13 @@ mod tests {
 
     #[test]
     fn magic_is_the_highest_version_that_any_partition_needs() {
-        let head =
-            CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
+        let head = CheckpointHeader {
+            core: CoreId(0),
+            generation: 1,
+            included: 0,
+            next_sequence: 1,
+            incarnation: 1,
+        };
         let plain = PartitionState::new(PartitionKey::default(), LeaderEpoch(0));
         let (mut active, mut closed) = (plain.clone(), plain.clone());
         active.index.on_aborted(AbortedTxn {
@@ -379,8 +389,13 @@ mod tests {
 
     #[test]
     fn log_start_after_log_end_is_rejected_without_panicking() {
-        let head =
-            CheckpointHead { core: CoreId(0), generation: 1, included: 0, next_sequence: 1, incarnation: 1 };
+        let head = CheckpointHeader {
+            core: CoreId(0),
+            generation: 1,
+            included: 0,
+            next_sequence: 1,
+            incarnation: 1,
+        };
         let read = |log_start| {
             let key = PartitionKey::default();
             let state = PartitionState { log_start, ..PartitionState::new(key, LeaderEpoch(0)) };

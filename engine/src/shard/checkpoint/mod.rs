@@ -10,10 +10,10 @@
 //! | `newest` | selecting the checkpoint to recover from |
 //! | `decode_error` | diagnosing invalid checkpoints |
 
-pub(super) mod flaw;
+pub(super) mod decode_error;
 pub(super) mod format;
+pub(super) mod high_watermarks;
 pub(super) mod newest;
-pub(super) mod shown;
 pub(super) mod slot;
 pub(super) mod state;
 pub(super) mod take;

@@ -3,20 +3,20 @@
 use super::format::{
     CHECKPOINT_BYTES_MAX, Checkpoint, claimed_bytes, file_name, has_corrupt_version, is_newer,
 };
-use super::shown;
+use super::high_watermarks;
 use crate::base::CoreId;
 use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open, write_again};
 use crate::shard::recovery::error::{LossPolicy, RecoveryError};
 
 /// The result of reading a core's two checkpoint files.
 #[derive(Default)]
-pub(crate) struct Newest {
+pub(crate) struct NewestCheckpoint {
     /// The newest valid checkpoint, if any.
     pub(crate) checkpoint: Option<Checkpoint>,
     /// The other checkpoint is corrupt or unreadable, and may have been newer.
     pub(crate) may_be_older: bool,
     /// The other checkpoint was skipped because of an I/O error.
-    pub(crate) passed_over: bool,
+    pub(crate) other_unreadable: bool,
     /// Why no checkpoint is left, if the [`LossPolicy`] tolerates that.
     pub(crate) loss: Option<RecoveryError>,
 }
@@ -32,7 +32,7 @@ pub(crate) async fn newest<D: Disk>(
     disk: &D,
     core: CoreId,
     policy: LossPolicy,
-) -> Result<Newest, RecoveryError> {
+) -> Result<NewestCheckpoint, RecoveryError> {
     let mut newest: Option<(Checkpoint, D::File, Vec<u8>)> = None;
     let mut invalid = 0;
     let mut unreadable = None;
@@ -43,7 +43,7 @@ pub(crate) async fn newest<D: Disk>(
             continue;
         }
         let file = disk.open(&name, Open::Existing).await?;
-        let bytes = match whole(disk, &file).await {
+        let bytes = match read_checkpoint_file(disk, &file).await {
             Ok(bytes) => bytes,
             Err(error) if error.fault == DiskFault::Io => {
                 tracing::error!(file = %name, %error, "failed to read a checkpoint; falling back to the other checkpoint file");
@@ -61,7 +61,7 @@ pub(crate) async fn newest<D: Disk>(
             }
             Some(_) => {}
             None if is_newer(&bytes) && (policy == LossPolicy::Refuse || !has_corrupt_version(&bytes)) => {
-                return Err(RecoveryError::Newer(name));
+                return Err(RecoveryError::NewerFormat(name));
             }
             None => {
                 tracing::warn!(file = %name, "checkpoint is corrupt or incomplete; falling back to the other checkpoint file");
@@ -75,31 +75,31 @@ pub(crate) async fn newest<D: Disk>(
             .or((invalid == 2).then_some(RecoveryError::NoCheckpoint(core)));
         return match loss {
             Some(error) if !policy.tolerates(&error) => Err(error),
-            loss => Ok(Newest { loss, ..Newest::default() }),
+            loss => Ok(NewestCheckpoint { loss, ..NewestCheckpoint::default() }),
         };
     };
     // Make this checkpoint durable: the previous process may have been killed before flushing it, or its flush may have
     // failed. The next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
     write_again(disk, &file, 0, &bytes).await?;
     disk.sync_dir(&FileName::core_dir(core)).await?;
-    Ok(Newest {
+    Ok(NewestCheckpoint {
         checkpoint: Some(newest),
         may_be_older: invalid > 0,
-        passed_over: unreadable.is_some(),
+        other_unreadable: unreadable.is_some(),
         loss: None,
     })
 }
 
 /// Reads as much of a checkpoint file as its headers specify. Later bytes are left over from a longer checkpoint.
-async fn whole<D: Disk>(disk: &D, file: &D::File) -> DiskResult<Vec<u8>> {
+async fn read_checkpoint_file<D: Disk>(disk: &D, file: &D::File) -> DiskResult<Vec<u8>> {
     let mut bytes = disk.read(file, 0, IO_BYTES_MAX).await?.to_vec();
     // A length above the limit is never written, so it indicates corruption.
     let claimed = claimed_bytes(&bytes).filter(|claimed| *claimed <= CHECKPOINT_BYTES_MAX).unwrap_or(0);
     read_to(disk, file, claimed, &mut bytes).await?;
     // The high watermark trailer is optional, so failing to read it is not fatal.
     let read_trailer = async {
-        read_to(disk, file, claimed + shown::HEADER_BYTES as u64, &mut bytes).await?;
-        let trailer_bytes = bytes.get(claimed as usize..).map_or(0, shown::claimed_bytes);
+        read_to(disk, file, claimed + high_watermarks::HEADER_BYTES as u64, &mut bytes).await?;
+        let trailer_bytes = bytes.get(claimed as usize..).map_or(0, high_watermarks::claimed_bytes);
         read_to(disk, file, claimed + trailer_bytes, &mut bytes).await
     };
     if let Err(error) = read_trailer.await {

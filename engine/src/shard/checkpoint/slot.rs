@@ -2,9 +2,9 @@
 
 /// The state of one of a core's two checkpoint files.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Slot {
+pub(crate) struct CheckpointSlot {
     /// The file's directory entry is durable.
-    pub(super) named: bool,
+    pub(super) dir_synced: bool,
     /// A write to the file timed out and may still complete.
-    pub(super) unanswered: bool,
+    pub(super) write_timed_out: bool,
 }

@@ -1,7 +1,7 @@
 //! The in-memory checkpoint state of a core.
 
-use super::slot::Slot;
-use crate::journal::ShownTo;
+use super::slot::CheckpointSlot;
+use crate::journal::HighWatermarkEntry;
 
 /// Tracks the current checkpoint and holds the buffers for building the next.
 pub(crate) struct CheckpointState {
@@ -9,14 +9,19 @@ pub(crate) struct CheckpointState {
     pub(super) generation: u64,
     pub(super) buffer: Vec<u8>,
     /// The high watermarks captured for the checkpoint being built.
-    pub(crate) shown: Vec<ShownTo>,
+    pub(crate) high_watermarks: Vec<HighWatermarkEntry>,
     /// The two checkpoint files, which are written alternately.
-    pub(super) slots: [Slot; 2],
+    pub(super) slots: [CheckpointSlot; 2],
 }
 
 impl CheckpointState {
     pub(crate) fn new(generation: u64) -> Self {
-        CheckpointState { generation, buffer: Vec::new(), shown: Vec::new(), slots: [Slot::default(); 2] }
+        CheckpointState {
+            generation,
+            buffer: Vec::new(),
+            high_watermarks: Vec::new(),
+            slots: [CheckpointSlot::default(); 2],
+        }
     }
 
     /// The generation of the latest durable checkpoint, or 0 if there is none.

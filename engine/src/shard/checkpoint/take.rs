@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use super::format::{CheckpointHead, add, begin, file_name, seal};
-use super::shown;
-use super::slot::Slot;
+use super::format::{CheckpointHeader, add, begin, file_name, seal};
+use super::high_watermarks;
+use super::slot::CheckpointSlot;
 use crate::base::{Bug, Instant, Site, buggify, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use crate::log::names::SegmentFile;
@@ -24,11 +24,11 @@ use crate::shard::transfer::yield_now;
 const CAPTURE_STEP: usize = 64;
 
 /// The delay before retrying a failed checkpoint.
-const CHECKPOINT_AGAIN: Duration = Duration::from_secs(1);
+const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A checkpoint file is truncated only when it is more than this many times as long as its contents, because a flush
 /// costs more when the file length changes.
-const SLOT_LENGTH_MAX: u64 = 2;
+const FILE_LENGTH_FACTOR_MAX: u64 = 2;
 
 impl<D: Disk> Shard<D> {
     /// Takes a checkpoint whenever one is due, for example when the journal is half full or a failed journal file can
@@ -36,7 +36,7 @@ impl<D: Disk> Shard<D> {
     pub(crate) async fn run_checkpoints(&self) {
         let mut not_before = Instant(0);
         loop {
-            let wait = self.inner.written.wait();
+            let wait = self.inner.writer_wakeup.wait();
             if self.inner.closing.get() {
                 return;
             }
@@ -46,17 +46,17 @@ impl<D: Disk> Shard<D> {
                 continue;
             }
             match self.take_checkpoint().await {
-                Ok(true) => self.cause_over(OfflineCause::Checkpoint),
+                Ok(true) => self.clear_offline_cause(OfflineCause::Checkpoint),
                 // The attempt notified this task's own signal, so wait for a tick to avoid a busy loop.
                 Ok(false) => {
                     let error = self.inner.state.borrow().segments.error();
-                    error.iter().for_each(|error| self.stops_short(error));
+                    error.iter().for_each(|error| self.go_offline_if_draining(error));
                     self.inner.ticked.wait().await;
                 }
                 Err(_) if self.has_lost_directory() => return,
                 Err(error) => {
-                    self.is_out_of_space(&error);
-                    not_before = now.after(CHECKPOINT_AGAIN);
+                    self.record_if_out_of_space(&error);
+                    not_before = now.after(CHECKPOINT_RETRY_INTERVAL);
                     tracing::error!(core = self.inner.core.0, %error, "checkpoint failed; will retry");
                     let starved = {
                         let mut state = self.inner.state.borrow_mut();
@@ -81,21 +81,21 @@ impl<D: Disk> Shard<D> {
             }
             wait.await;
         }
-        let taken = self.checkpoint_alone().await;
+        let taken = self.take_checkpoint_locked().await;
         self.inner.checkpointing.set(false);
         self.inner.files.notify();
         taken
     }
 
-    async fn checkpoint_alone(&self) -> DiskResult<bool> {
+    async fn take_checkpoint_locked(&self) -> DiskResult<bool> {
         let included = self.inner.durable.get();
-        self.inner.state.borrow_mut().journal.mark();
+        self.inner.state.borrow_mut().journal.begin_checkpoint();
         if !self.force_writes(included).await? {
             return Ok(false);
         }
         let mut out = std::mem::take(&mut self.inner.state.borrow_mut().checkpoints.buffer);
         begin(&mut out);
-        self.inner.state.borrow_mut().checkpoints.shown.clear();
+        self.inner.state.borrow_mut().checkpoints.high_watermarks.clear();
         let partitions = self.capture(&mut out).await;
         self.finish_checkpoint(out, partitions, included).await?;
         Ok(true)
@@ -110,7 +110,7 @@ impl<D: Disk> Shard<D> {
             yield_now().await;
         }
         // Add moved partitions last. One that moves during the capture may then appear twice, but is never missed.
-        for state in self.inner.state.borrow().left.values().flatten() {
+        for state in self.inner.state.borrow().moved_away.values().flatten() {
             add(out, state);
             count += 1;
         }
@@ -127,7 +127,7 @@ impl<D: Disk> Shard<D> {
         let inner = &self.inner;
         let head = {
             let state = inner.state.borrow();
-            CheckpointHead {
+            CheckpointHeader {
                 core: inner.core,
                 generation: state.checkpoints.generation + 1,
                 included,
@@ -136,15 +136,15 @@ impl<D: Disk> Shard<D> {
             }
         };
         if planted(Bug::ReuseBeforeSegmentsAreDurable) {
-            inner.state.borrow_mut().journal.cover(included);
+            inner.state.borrow_mut().journal.release_checkpointed(included);
             inner.files.notify();
         }
         self.flush_written().await?;
         {
             let mut state = inner.state.borrow_mut();
             // A flush has failed since the capture, so the captured state may not be on disk.
-            if let Some(name) = state.doubted() {
-                state.segments.note_name();
+            if let Some(name) = state.suspect_segment() {
+                state.segments.require_full_sync();
                 return Err(DiskError::found(DiskOp::Flush, name));
             }
         }
@@ -153,47 +153,47 @@ impl<D: Disk> Shard<D> {
             let file = file_name(inner.core, head.generation % 2);
             return Err(DiskError { op: DiskOp::Write, file, fault: DiskFault::TooLarge, errno: 0 });
         }
-        let watermarks = std::mem::take(&mut inner.state.borrow_mut().checkpoints.shown);
-        shown::add(&mut out, head.generation, &watermarks);
-        self.write_slot_of(head.generation, &out).await?;
+        let watermarks = std::mem::take(&mut inner.state.borrow_mut().checkpoints.high_watermarks);
+        high_watermarks::add(&mut out, head.generation, &watermarks);
+        self.write_checkpoint_file(head.generation, &out).await?;
         {
             let mut state = inner.state.borrow_mut();
             state.checkpoints.generation = head.generation;
             state.checkpoints.buffer = out;
-            state.journal.cover(if planted(Bug::TrimTooSoon) { u64::MAX } else { included });
+            state.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { u64::MAX } else { included });
             state.stats.checkpoints += 1;
         }
         self.remove_failed_journals().await;
         inner.files.notify();
-        inner.written.notify();
+        inner.writer_wakeup.notify();
         Ok(())
     }
 
     /// Durably writes a checkpoint to the older of the two files. If an earlier write to that file timed out, the file
     /// is unlinked and recreated first, so that the delayed write cannot corrupt the new checkpoint.
-    async fn write_slot_of(&self, generation: u64, bytes: &[u8]) -> DiskResult<()> {
+    async fn write_checkpoint_file(&self, generation: u64, bytes: &[u8]) -> DiskResult<()> {
         let disk = &self.inner.disk;
         let name = file_name(self.inner.core, generation % 2);
         let at = (generation % 2) as usize;
-        if self.inner.state.borrow().checkpoints.slots[at].unanswered {
+        if self.inner.state.borrow().checkpoints.slots[at].write_timed_out {
             disk.remove(&name).await?;
-            self.inner.state.borrow_mut().checkpoints.slots[at] = Slot::default();
+            self.inner.state.borrow_mut().checkpoints.slots[at] = CheckpointSlot::default();
         }
         let file = disk.open(&name, Open::OrCreate).await?;
         let written = self.write_padded(&file, 0, bytes).await;
         if written.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
             tracing::error!(file = %name, "checkpoint write timed out; the file will be recreated for the next attempt");
-            self.inner.state.borrow_mut().checkpoints.slots[at].unanswered = true;
+            self.inner.state.borrow_mut().checkpoints.slots[at].write_timed_out = true;
         }
         written?;
         let used = bytes.len().next_multiple_of(BLOCK) as u64;
-        if disk.len(&file).await? > used * SLOT_LENGTH_MAX {
+        if disk.len(&file).await? > used * FILE_LENGTH_FACTOR_MAX {
             disk.truncate(&file, used).await?;
         }
         disk.flush(&file).await?;
-        if !self.inner.state.borrow().checkpoints.slots[at].named {
+        if !self.inner.state.borrow().checkpoints.slots[at].dir_synced {
             disk.sync_dir(&FileName::core_dir(self.inner.core)).await?;
-            self.inner.state.borrow_mut().checkpoints.slots[at].named = true;
+            self.inner.state.borrow_mut().checkpoints.slots[at].dir_synced = true;
         }
         Ok(())
     }
@@ -208,46 +208,46 @@ impl<D: Disk> Shard<D> {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let oldest = |(slot, p): (usize, &Partition<D>)| (p.tail.oldest_unwritten(), slot as u32);
-            let mut lagging: Vec<_> = state.waited_for(0, included).map(oldest).collect();
+            let mut lagging: Vec<_> = state.unwritten_partitions(0, included).map(oldest).collect();
             // Write in frame order. A frame's memory is freed only when all its partitions are written, so any other
             // order would free almost nothing until the end and stall appends.
             lagging.sort_unstable();
             state.segments.force(included, lagging.into_iter().map(|(_, slot)| slot));
         }
-        self.inner.written.notify();
+        self.inner.writer_wakeup.notify();
         // A partition that has caught up to `included` stays caught up, so each scan resumes at `next`.
         let (mut next, mut reported) = (0, false);
         loop {
             let wait = self.inner.files.wait();
             let stuck = {
                 let state = self.inner.state.borrow();
-                let mut pending = state.waited_for(next, included);
+                let mut pending = state.unwritten_partitions(next, included);
                 let Some((slot, _)) = pending.next() else { return Ok(true) };
                 next = slot;
                 if state.segments.any_dropped
-                    && let Some(dropped) = state.partitions.iter().flatten().find(|p| p.dropped)
+                    && let Some(dropped) = state.partitions.iter().flatten().find(|p| p.writes_lost)
                 {
                     return Err(DiskError::found(DiskOp::Flush, dropped.segment_file(SegmentFile::Log)));
                 }
                 // During shutdown, offline partitions will not be written. Nor will data affected by a failed flush,
                 // once the segment workers have exited.
                 let closing = self.inner.closing.get();
-                let is_unwritable = |p: &Partition<D>| p.offline || closing && p.suspect && !p.writing;
+                let is_unwritable = |p: &Partition<D>| p.offline || closing && p.flush_failed && !p.writing;
                 let should_give_up = || {
                     self.inner.draining.get()
-                        && state.waited_for(next, included).all(|(_, p)| is_unwritable(p))
+                        && state.unwritten_partitions(next, included).all(|(_, p)| is_unwritable(p))
                 };
                 if (closing && self.inner.is_offline()) || should_give_up() {
                     return Ok(false);
                 }
-                let all_offline = || state.waited_for(next, included).all(|(_, p)| p.offline);
+                let all_offline = || state.unwritten_partitions(next, included).all(|(_, p)| p.offline);
                 reported &= state.journal.is_starved();
                 state.segments.error().filter(|_| !reported && state.journal.is_starved() && all_offline())
             };
             // The journal is full, cannot grow, and is pinned by unwritable segments. Go offline so that producers get
             // an error instead of waiting indefinitely.
             if let Some(error) = stuck
-                && self.wants_journal().is_none()
+                && self.needed_journal_bytes().is_none()
             {
                 reported = true;
                 self.go_offline(OfflineCause::Checkpoint, &error);
@@ -260,9 +260,15 @@ impl<D: Disk> Shard<D> {
 
 impl<D: Disk> State<D> {
     /// The partitions from `slot` on that have batches in frames up to `included` not yet written to a segment.
-    fn waited_for(&self, slot: usize, included: u64) -> impl Iterator<Item = (usize, &Partition<D>)> {
+    fn unwritten_partitions(
+        &self,
+        slot: usize,
+        included: u64,
+    ) -> impl Iterator<Item = (usize, &Partition<D>)> {
         let rest = self.partitions.iter().enumerate().skip(slot);
-        rest.filter_map(move |(slot, p)| Some((slot, p.as_deref().filter(|p| p.is_behind(included))?)))
+        rest.filter_map(move |(slot, p)| {
+            Some((slot, p.as_deref().filter(|p| p.blocks_checkpoint(included))?))
+        })
     }
 
     /// Encodes up to [`CAPTURE_STEP`] partitions from `slot` on. Returns true when none remain.
@@ -271,10 +277,12 @@ impl<D: Disk> State<D> {
             match self.partitions.get_mut(*slot) {
                 None => return true,
                 Some(Some(partition)) => {
-                    partition.captured.note(self.checkpoints.generation + 1, partition.written.active().base);
+                    partition
+                        .checkpointed
+                        .record(self.checkpoints.generation + 1, partition.written.active().base);
                     if *slot > 0 || !planted(Bug::ForgetSnapshotEntry) {
                         add(out, &partition.to_state());
-                        self.checkpoints.shown.extend(partition.shown_to());
+                        self.checkpoints.high_watermarks.extend(partition.high_watermark_entry());
                         *count += 1;
                     }
                 }

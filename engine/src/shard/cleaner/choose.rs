@@ -4,44 +4,44 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use super::round::{CleanError, Patient};
+use super::round::{CleanError, CompactionTarget};
 use crate::base::{Instant, Now, Offset, PartitionKey, WallMs};
 use crate::io::Disk;
 use crate::log::Segments;
 use crate::log::cleaner::{CleanLimits, Cleanable, Facts, Throttle, cleanable, is_due};
 use crate::log::scan::{Damaged, Step, Walk};
-use crate::partition::hosted::{Partition, Rest};
+use crate::partition::hosted::{Partition, QuiesceState};
 use crate::record::HEADER_BYTES;
 use crate::shard::health::space::SpaceLevel;
 use crate::shard::reads::fetched::FetchError;
 use crate::shard::state::Shard;
 
 /// How long a partition is skipped after its compaction fails.
-const AFTER_ERROR: Duration = Duration::from_secs(300);
+const ERROR_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The shorter backoff used while a rolled segment is still being written and will soon be cleanable.
-const AFTER_WRITE: Duration = Duration::from_secs(1);
+const PENDING_WRITE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Caches the timestamp of each segment's first batch, from which `max.compaction.lag.ms` is measured.
-type FirstTimes = FxHashMap<(PartitionKey, Offset), i64>;
+type FirstTimestamps = FxHashMap<(PartitionKey, Offset), i64>;
 
 /// Marks a compaction round as in progress. Releases the partition on drop, even if the task is cancelled.
-struct Cleaning<'a, D: Disk> {
+struct CleaningGuard<'a, D: Disk> {
     shard: &'a Shard<D>,
     slot: u32,
 }
 
-impl<'a, D: Disk> Cleaning<'a, D> {
-    fn begin(shard: &'a Shard<D>, slot: u32) -> Cleaning<'a, D> {
+impl<'a, D: Disk> CleaningGuard<'a, D> {
+    fn begin(shard: &'a Shard<D>, slot: u32) -> CleaningGuard<'a, D> {
         shard.inner.cleaning.set(true);
-        Cleaning { shard, slot }
+        CleaningGuard { shard, slot }
     }
 }
 
-impl<D: Disk> Drop for Cleaning<'_, D> {
+impl<D: Disk> Drop for CleaningGuard<'_, D> {
     fn drop(&mut self) {
         self.shard.inner.cleaning.set(false);
-        self.shard.stop_tending(self.slot);
+        self.shard.unlock_closed_segments(self.slot);
     }
 }
 
@@ -53,7 +53,7 @@ impl<D: Disk> Shard<D> {
         }
         let now = self.inner.now.get().mono;
         let mut throttle = Throttle::new(now, self.inner.cleaner.get().io_bytes_per_second);
-        let mut first_times = FirstTimes::default();
+        let mut first_times = FirstTimestamps::default();
         let mut idle_since: Option<Instant> = None;
         let mut has_pending_writes = false;
         loop {
@@ -62,8 +62,11 @@ impl<D: Disk> Shard<D> {
                 return;
             }
             let (now, settings) = (self.inner.now.get(), self.inner.cleaner.get());
-            let backoff =
-                if has_pending_writes { settings.backoff.min(AFTER_WRITE) } else { settings.backoff };
+            let backoff = if has_pending_writes {
+                settings.backoff.min(PENDING_WRITE_BACKOFF)
+            } else {
+                settings.backoff
+            };
             let is_backing_off = idle_since.is_some_and(|since| now.mono < since.after(backoff));
             // Compaction needs extra disk space before it frees any.
             let is_low_on_space = self.inner.state.borrow().health.space_level() != SpaceLevel::Plenty;
@@ -72,7 +75,7 @@ impl<D: Disk> Shard<D> {
                 continue;
             }
             let found;
-            (found, has_pending_writes) = self.dirtiest(&mut first_times, now).await;
+            (found, has_pending_writes) = self.find_dirtiest_log(&mut first_times, now).await;
             match found {
                 Some(target) => self.compact(&target, &mut throttle).await,
                 None => {
@@ -84,14 +87,14 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    async fn compact(&self, target: &Patient, throttle: &mut Throttle) {
-        if self.tend(target.key) != Some(target.slot) {
+    async fn compact(&self, target: &CompactionTarget, throttle: &mut Throttle) {
+        if self.try_lock_closed_segments(target.key) != Some(target.slot) {
             // Retention is using the partition and will finish shortly.
             self.inner.ticked.wait().await;
             return;
         }
-        let _cleaning = Cleaning::begin(self, target.slot);
-        let Err(error) = self.clean(target, throttle).await else { return };
+        let _cleaning = CleaningGuard::begin(self, target.slot);
+        let Err(error) = self.run_compaction_round(target, throttle).await else { return };
         if matches!(error, CleanError::Interrupted) {
             return;
         }
@@ -99,31 +102,40 @@ impl<D: Disk> Shard<D> {
         {
             let mut state = self.inner.state.borrow_mut();
             state.stats.compaction_errors += 1;
-            let until = self.inner.now.get().mono.after(AFTER_ERROR);
+            let until = self.inner.now.get().mono.after(ERROR_BACKOFF);
             if let Some(partition) = state.partition(target.slot) {
-                partition.unclean_until = Some(until);
+                partition.compaction_retry_at = Some(until);
             }
         }
-        if let CleanError::Damaged { base, damaged } = error
-            && let Err(error) = self.list_met(target.key, base, damaged).await
+        if let CleanError::Corrupt { base, damaged } = error
+            && let Err(error) = self.quarantine_after_compaction_error(target.key, base, damaged).await
         {
             tracing::warn!(partition = %target.key, %error, "failed to quarantine corruption found during compaction");
         }
     }
 
     /// Quarantines corruption found during compaction, as a reader would.
-    async fn list_met(&self, key: PartitionKey, base: Offset, corruption: Damaged) -> Result<(), FetchError> {
-        let source = self.source(key, base).await?;
-        self.past_damage(&source, (0, base), corruption.position).await?;
+    async fn quarantine_after_compaction_error(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+        corruption: Damaged,
+    ) -> Result<(), FetchError> {
+        let source = self.open_source(key, base).await?;
+        self.quarantine_up_to(&source, (0, base), corruption.position).await?;
         Ok(())
     }
 
     /// Returns the next partition to compact, if any is due, and whether pending segment writes may make more data
     /// cleanable.
-    async fn dirtiest(&self, first_times: &mut FirstTimes, now: Now) -> (Option<Patient>, bool) {
+    async fn find_dirtiest_log(
+        &self,
+        first_times: &mut FirstTimestamps,
+        now: Now,
+    ) -> (Option<CompactionTarget>, bool) {
         let slots = self.inner.state.borrow().partitions.len() as u32;
-        let trusted_time = self.believed_time(now);
-        let (mut best, mut best_ppm): (Option<Patient>, u32) = (None, 0);
+        let trusted_time = self.trusted_time(now);
+        let (mut best, mut best_ppm): (Option<CompactionTarget>, u32) = (None, 0);
         let (mut dirty_max, mut uncleanable) = (0, 0);
         let mut has_pending_writes = false;
         first_times.retain(|(key, _), _| self.inner.state.borrow().slot(*key).is_some());
@@ -131,30 +143,32 @@ impl<D: Disk> Shard<D> {
             let found = {
                 let mut state = self.inner.state.borrow_mut();
                 if state.partition(slot).is_some_and(|p| p.has_more_to_clean(trusted_time)) {
-                    self.write_soon(&mut state, slot);
+                    self.schedule_segment_write(&mut state, slot);
                     has_pending_writes = true;
                 }
                 let Some(partition) = state.partition(slot).filter(|p| p.settings.cleanup.compacts()) else {
                     continue;
                 };
-                let is_backing_off = partition.unclean_until.is_some_and(|until| now.mono < until);
-                if is_backing_off || !partition.damages.is_empty() {
+                let is_backing_off = partition.compaction_retry_at.is_some_and(|until| now.mono < until);
+                if is_backing_off || !partition.corrupt_ranges.is_empty() {
                     uncleanable += 1;
                     continue;
                 }
-                partition.unclean_until = None;
-                partition.cleanable(trusted_time).filter(|(key, ..)| !self.inner.loads.borrow().has(*key))
+                partition.compaction_retry_at = None;
+                partition
+                    .cleanable(trusted_time)
+                    .filter(|(key, ..)| !self.inner.loads.borrow().contains(*key))
             };
             let Some((key, part, limits)) = found else { continue };
             dirty_max = dirty_max.max(part.dirty_ppm());
             let first = match limits.lag_max_ms {
                 u64::MAX => None,
-                _ => self.first_time(key, &part, first_times).await,
+                _ => self.earliest_dirty_timestamp(key, &part, first_times).await,
             };
             if is_due(&part, &limits, first, trusted_time) && (best.is_none() || part.dirty_ppm() > best_ppm)
             {
                 best_ppm = part.dirty_ppm();
-                best = Some(Patient { slot, key, part });
+                best = Some(CompactionTarget { slot, key, cleanable: part });
             }
         }
         let mut state = self.inner.state.borrow_mut();
@@ -165,7 +179,12 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Returns the earliest timestamp among the first batches of the dirty segments, ignoring unreadable ones.
-    async fn first_time(&self, key: PartitionKey, part: &Cleanable, known: &mut FirstTimes) -> Option<i64> {
+    async fn earliest_dirty_timestamp(
+        &self,
+        key: PartitionKey,
+        part: &Cleanable,
+        known: &mut FirstTimestamps,
+    ) -> Option<i64> {
         let bases: Vec<Offset> = {
             let state = self.inner.state.borrow();
             let written = &state.by_key(key)?.written;
@@ -178,8 +197,8 @@ impl<D: Disk> Shard<D> {
             let time = match known.get(&(key, base)) {
                 Some(time) => *time,
                 None => {
-                    let read = self.steady(key, async || {
-                        let source = self.source(key, base).await?;
+                    let read = self.read_at_stable_revision(key, async || {
+                        let source = self.open_source(key, base).await?;
                         let slices = self.read_range(&source, 0, HEADER_BYTES).await?;
                         match Walk::new(&slices, 0, source.end, source.base).next()? {
                             Step::Batch(found) => Ok(found.header.max_timestamp()),
@@ -205,11 +224,11 @@ impl<D: Disk> Partition<D> {
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
         // A task that is quiescing the partition polls once per tick. It would starve if an interrupted round could
         // restart immediately.
-        if self.fenced || self.offline || self.suspect || self.rest != Rest::None {
+        if self.quarantined || self.offline || self.flush_failed || self.quiesce != QuiesceState::None {
             return None;
         }
         let limits = CleanLimits::from(&*self.settings);
-        let part = cleanable(&self.facts(&self.written), &limits, now);
+        let part = cleanable(&self.cleaner_input(&self.written), &limits, now);
         (part.dirty_bytes > 0).then_some((self.key, part, limits))
     }
 
@@ -220,16 +239,16 @@ impl<D: Disk> Partition<D> {
             return false;
         }
         let limits = CleanLimits::from(&*self.settings);
-        let end = |segments| cleanable(&self.facts(segments), &limits, now).end;
+        let end = |segments| cleanable(&self.cleaner_input(segments), &limits, now).end;
         end(&self.head) > end(&self.written)
     }
 
-    fn facts<'a>(&self, segments: &'a Segments) -> Facts<'a> {
+    fn cleaner_input<'a>(&self, segments: &'a Segments) -> Facts<'a> {
         Facts {
             segments,
-            log_start: self.ends.log_start(),
+            log_start: self.offsets.log_start(),
             cleaned: self.cleaned,
-            last_stable: self.ends.last_stable(),
+            last_stable: self.offsets.last_stable(),
         }
     }
 }

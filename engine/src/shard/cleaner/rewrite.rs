@@ -23,7 +23,7 @@ const HEADROOM: usize = 128 * 1024;
 
 /// The part of a segment that has been read into memory but not yet consumed.
 #[derive(Default)]
-pub(crate) struct Window {
+pub(crate) struct CleanerReadWindow {
     bytes: Vec<u8>,
     start: usize,
     /// The previous window's buffer, reused for the next read.
@@ -32,21 +32,21 @@ pub(crate) struct Window {
     read_to: u64,
     end: u64,
     /// The lowest valid base offset for the next batch.
-    least: Offset,
+    next_offset: Offset,
     /// The segment's end offset (exclusive).
-    below: Offset,
+    end_offset: Offset,
     /// The leader epoch history, used to validate batch headers.
     epochs: LeaderEpochs,
 }
 
-impl Window {
+impl CleanerReadWindow {
     /// Creates a window over a segment of `end` bytes that covers the offsets `base..end_offset`.
-    pub(crate) fn new(base: Offset, end: u64, end_offset: Offset, epochs: LeaderEpochs) -> Window {
-        Window { end, least: base, below: end_offset, epochs, ..Window::default() }
+    pub(crate) fn new(base: Offset, end: u64, end_offset: Offset, epochs: LeaderEpochs) -> CleanerReadWindow {
+        CleanerReadWindow { end, next_offset: base, end_offset, epochs, ..CleanerReadWindow::default() }
     }
 
     /// Reuses the buffers of a finished window.
-    pub(crate) fn with_memory_of(mut self, finished: Window) -> Window {
+    pub(crate) fn with_memory_of(mut self, finished: CleanerReadWindow) -> CleanerReadWindow {
         (self.bytes, self.spare) = (finished.bytes, finished.spare);
         self.bytes.clear();
         self
@@ -65,7 +65,7 @@ impl Window {
     }
 
     /// Returns the position and block-aligned length of the next read, or `None` at the end of the segment.
-    pub(crate) fn wanted(&self) -> Option<(u64, usize)> {
+    pub(crate) fn next_read(&self) -> Option<(u64, usize)> {
         let left = self.end.checked_sub(self.read_to).filter(|left| *left > 0)?;
         Some((self.read_to, left.next_multiple_of(BLOCK as u64).min(WINDOW_BYTES as u64) as usize))
     }
@@ -115,7 +115,8 @@ impl Window {
         };
         let bytes = header.total_bytes().filter(|n| *n <= BATCH_BYTES_MAX as usize).ok_or(corrupt)?;
         // Allow offset gaps, because the segment may have been compacted before.
-        let expected = Expectation { next: self.least, below: self.below, gaps: true, epochs: &self.epochs };
+        let expected =
+            Expectation { next: self.next_offset, below: self.end_offset, gaps: true, epochs: &self.epochs };
         let is_valid = header.magic() == MAGIC
             && header.last_offset_delta() >= 0
             && header.next_offset() > header.base_offset()
@@ -127,7 +128,7 @@ impl Window {
         if !crc_matches(batch) {
             return Err(corrupt);
         }
-        self.least = header.next_offset();
+        self.next_offset = header.next_offset();
         self.start += bytes;
         Ok(Some(&self.bytes[self.start - bytes..self.start]))
     }
@@ -145,7 +146,7 @@ pub(crate) struct CleanedSegment<D: Disk> {
     /// The previous `pending` buffer, kept for reuse.
     spare: Vec<u8>,
     /// The position in `pending` of the first batch not yet indexed.
-    counted: usize,
+    indexed: usize,
     index: IndexTail,
     interval: u32,
 }
@@ -167,20 +168,20 @@ impl<D: Disk> CleanedSegment<D> {
         let file = disk.open(&name, Open::OrCreate).await?;
         let index = IndexTail::new(base);
         let (pending, spare) = (Vec::new(), Vec::new());
-        Ok(CleanedSegment { dir, base, file, written: 0, pending, spare, counted: 0, index, interval })
+        Ok(CleanedSegment { dir, base, file, written: 0, pending, spare, indexed: 0, index, interval })
     }
 
     /// Indexes the batches newly appended to `pending`.
-    pub(crate) fn count(&mut self) -> Result<(), TooLarge> {
-        while let Some(header) = BatchHeader::peek(&self.pending[self.counted..]) {
-            let position = self.written + self.counted as u64;
+    pub(crate) fn index_pending(&mut self) -> Result<(), TooLarge> {
+        while let Some(header) = BatchHeader::peek(&self.pending[self.indexed..]) {
+            let position = self.written + self.indexed as u64;
             let bytes = header.total_bytes().expect("the cleaner writes valid batch lengths");
             let end = position + bytes as u64;
             if end > i32::MAX as u64 {
                 return Err(TooLarge);
             }
             self.index.on_batch(header, position as u32, self.interval);
-            self.counted += bytes;
+            self.indexed += bytes;
         }
         Ok(())
     }
@@ -192,14 +193,14 @@ impl<D: Disk> CleanedSegment<D> {
         rest.extend_from_slice(&self.pending[blocks..]);
         let mut taken = std::mem::replace(&mut self.pending, rest);
         taken.truncate(blocks);
-        self.counted -= blocks.min(self.counted);
+        self.indexed -= blocks.min(self.indexed);
         let at = self.written;
         self.written += blocks as u64;
         (at, taken)
     }
 
     /// Keeps the buffer from `take_blocks` for reuse after it has been written.
-    pub(crate) fn give_back(&mut self, mut blocks: Vec<u8>) {
+    pub(crate) fn recycle(&mut self, mut blocks: Vec<u8>) {
         blocks.clear();
         self.spare = blocks;
     }
@@ -218,18 +219,18 @@ impl<D: Disk> Shard<D> {
         let (first, second) = into[HEADROOM..].split_at_mut(len.min(IO_BYTES_MAX));
         let (first_len, second_at) = (first.len(), at + first.len() as u64);
         let (bytes_read, more) =
-            join(self.read_transfer(file, at, first), self.read_transfer(file, second_at, second)).await;
+            join(self.read_into_slice(file, at, first), self.read_into_slice(file, second_at, second)).await;
         let (bytes_read, more) = (bytes_read?, more?);
         into.truncate(HEADROOM + if bytes_read < first_len { bytes_read } else { bytes_read + more });
         Ok(into)
     }
 
     /// Performs one disk read and returns the number of bytes read.
-    async fn read_transfer(&self, file: &D::File, at: u64, into: &mut [u8]) -> DiskResult<usize> {
+    async fn read_into_slice(&self, file: &D::File, at: u64, into: &mut [u8]) -> DiskResult<usize> {
         if into.is_empty() {
             return Ok(0);
         }
-        self.inner.state.borrow_mut().make_read_room(&self.inner.disk);
+        self.inner.state.borrow_mut().free_memory_for_read(&self.inner.disk);
         let chunk = self.inner.disk.read(file, at, into.len()).await?;
         into[..chunk.len()].copy_from_slice(&chunk);
         Ok(chunk.len())

@@ -2,7 +2,7 @@
 
 use futures_util::future::{join, join3};
 
-use super::rewrite::{CleanedSegment, TooLarge, Window};
+use super::rewrite::{CleanedSegment, CleanerReadWindow, TooLarge};
 use super::swap::{CHECKPOINTS, remove_cleaned};
 use crate::base::{Bug, Offset, PartitionKey, Site, WallMs, buggify, planted};
 use crate::io::{Disk, DiskError, FileName, Open};
@@ -12,7 +12,7 @@ use crate::log::cleaner::{
 use crate::log::names::SegmentFile;
 use crate::log::scan::Damaged;
 use crate::partition::assignment::Role;
-use crate::partition::hosted::Rest;
+use crate::partition::hosted::QuiesceState;
 use crate::shard::health::space::SpaceLevel;
 use crate::shard::reads::fetched::FetchError;
 use crate::shard::state::Shard;
@@ -27,30 +27,30 @@ pub(crate) enum CleanError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error("segment {base}: {damaged}")]
-    Damaged { base: Offset, damaged: Damaged },
+    Corrupt { base: Offset, damaged: Damaged },
     #[error("the compacted segment {base} would exceed the maximum segment size")]
     TooLarge { base: Offset },
     #[error("the offset map extends to offset {noted}, beyond the end of the cleanable range at {end}")]
-    Beyond { noted: Offset, end: Offset },
+    OffsetMapOverrun { noted: Offset, end: Offset },
     /// The shard is stopping, or the partition was removed or is no longer eligible for compaction.
     #[error("compaction was interrupted")]
     Interrupted,
 }
 
 /// The partition and offset range selected for a compaction round.
-pub(crate) struct Patient {
+pub(crate) struct CompactionTarget {
     pub(crate) slot: u32,
     pub(crate) key: PartitionKey,
-    pub(crate) part: Cleanable,
+    pub(crate) cleanable: Cleanable,
 }
 
 /// Yields to the core's other tasks after every [`STEP_BYTES`].
 #[derive(Default)]
-struct Pace {
+struct CleanerYield {
     paused_at: u64,
 }
 
-impl Pace {
+impl CleanerYield {
     /// Yields if a step is complete. `worked` is the total number of bytes processed so far.
     async fn step<D: Disk>(&mut self, worked: u64, disk: &D) {
         if worked - self.paused_at >= STEP_BYTES || buggify(Site::CleanerPauses) {
@@ -67,11 +67,15 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Compacts the target's cleanable range. The caller must have exclusive use of the partition's closed segments.
-    pub(crate) async fn clean(&self, target: &Patient, throttle: &mut Throttle) -> Result<(), CleanError> {
-        self.vouch(target).await?;
-        let trusted_time = self.believed_time(self.inner.now.get());
-        let aborted = self.aborted_of(target).await?;
-        let map = self.fill_map(target, aborted.clone(), throttle).await?;
+    pub(crate) async fn run_compaction_round(
+        &self,
+        target: &CompactionTarget,
+        throttle: &mut Throttle,
+    ) -> Result<(), CleanError> {
+        self.checkpoint_closed_segments(target).await?;
+        let trusted_time = self.trusted_time(self.inner.now.get());
+        let aborted = self.aborted_txns_to_clean(target).await?;
+        let map = self.build_offset_map(target, aborted.clone(), throttle).await?;
         let (round, groups, settings) = {
             let mut state = self.inner.state.borrow_mut();
             let partition = state.partition(target.slot).ok_or(CleanError::Interrupted)?;
@@ -79,19 +83,19 @@ impl<D: Disk> Shard<D> {
             let mut round = Round::new(map, &partition.producers, trusted_time, settings.delete_retention_ms);
             // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to
             // copy during that round cannot receive the older record alone.
-            let mut removable_end = target.part.from;
-            if partition.role == Role::Leads {
+            let mut removable_end = target.cleanable.from;
+            if partition.role == Role::Leader {
                 removable_end =
                     removable_end.min(partition.tombstones.replicated_end(partition.leader_epoch));
             }
-            if partition.role != Role::Alone {
+            if partition.role != Role::SoleReplica {
                 round.keep_for_followers(removable_end, &partition.epochs);
             }
-            let (noted, end) = (round.end(), target.part.end);
+            let (noted, end) = (round.end(), target.cleanable.end);
             if noted > end {
-                return Err(CleanError::Beyond { noted, end });
+                return Err(CleanError::OffsetMapOverrun { noted, end });
             }
-            let (log_start, bytes) = (partition.ends.log_start(), settings.segment_bytes);
+            let (log_start, bytes) = (partition.offsets.log_start(), settings.segment_bytes);
             let groups = groups(&partition.written, log_start, round.end(), bytes);
             (round, groups, settings)
         };
@@ -100,8 +104,9 @@ impl<D: Disk> Shard<D> {
         for group in &groups {
             let swap = Swap { key: target.key, base: group.base, end: group.end, segment: None };
             self.store_swap(&swap).await?;
-            let written =
-                self.rewrite(target, group, &mut survivors, settings.index_interval_bytes, throttle).await;
+            let written = self
+                .rewrite_segment_group(target, group, &mut survivors, settings.index_interval_bytes, throttle)
+                .await;
             let is_last = group.end >= round.end();
             match written {
                 Ok(Some(segment)) => {
@@ -118,13 +123,13 @@ impl<D: Disk> Shard<D> {
                 Ok(None) => remove_cleaned(&self.inner.disk, &swap).await?,
                 Err(error) => {
                     remove_cleaned(&self.inner.disk, &swap).await?;
-                    self.forget_swap().await?;
+                    self.remove_swap_file().await?;
                     return Err(error);
                 }
             }
         }
-        self.note_cleaned(target.slot, round.end());
-        self.forget_swap().await?;
+        self.advance_cleaned_offset(target.slot, round.end());
+        self.remove_swap_file().await?;
         let tally = survivors.tally();
         let mut state = self.inner.state.borrow_mut();
         state.stats.compactions += 1;
@@ -136,13 +141,13 @@ impl<D: Disk> Shard<D> {
 
     /// Ensures that both checkpoints record the segments as closed. Journal replay then cannot append to them, even if
     /// recovery falls back to the older checkpoint.
-    async fn vouch(&self, target: &Patient) -> Result<(), CleanError> {
+    async fn checkpoint_closed_segments(&self, target: &CompactionTarget) -> Result<(), CleanError> {
         for _ in 0..CHECKPOINTS {
             let is_closed = {
                 let mut state = self.inner.state.borrow_mut();
                 let generation = state.checkpoints.generation();
                 let partition = state.partition(target.slot).ok_or(CleanError::Interrupted)?;
-                partition.captured.is_closed_in_both(target.part.end, generation)
+                partition.checkpointed.is_closed_in_both(target.cleanable.end, generation)
             };
             if is_closed {
                 return Ok(());
@@ -154,18 +159,18 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    fn note_cleaned(&self, slot: u32, to: Offset) {
+    fn advance_cleaned_offset(&self, slot: u32, to: Offset) {
         if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
             partition.cleaned = partition.cleaned.max(to);
         }
     }
 
     /// Returns the closed segments that overlap `from..end`.
-    fn segments_of(&self, target: &Patient, from: Offset, end: Offset) -> Vec<Part> {
+    fn segments_to_clean(&self, target: &CompactionTarget, from: Offset, end: Offset) -> Vec<SegmentToClean> {
         let mut state = self.inner.state.borrow_mut();
         let Some(partition) = state.partition(target.slot) else { return Vec::new() };
         let written = &partition.written;
-        let segments = written.iter().take(written.len() - 1).map(|s| Part {
+        let segments = written.iter().take(written.len() - 1).map(|s| SegmentToClean {
             base: s.base,
             bytes: u64::from(s.bytes),
             end: written.end_of(s.base),
@@ -175,13 +180,13 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Returns the aborted transactions in the part of the log that this round may rewrite.
-    async fn aborted_of(&self, target: &Patient) -> Result<Vec<Aborted>, CleanError> {
+    async fn aborted_txns_to_clean(&self, target: &CompactionTarget) -> Result<Vec<Aborted>, CleanError> {
         let log_start = {
             let mut state = self.inner.state.borrow_mut();
-            state.partition(target.slot).ok_or(CleanError::Interrupted)?.ends.log_start()
+            state.partition(target.slot).ok_or(CleanError::Interrupted)?.offsets.log_start()
         };
-        let _reading = self.begin_reading().await;
-        match self.aborted(target.key, log_start, target.part.end).await {
+        let _reading = self.acquire_reader_permit().await;
+        match self.read_aborted_txns(target.key, log_start, target.cleanable.end).await {
             Ok(aborted) => Ok(aborted
                 .iter()
                 .map(|txn| Aborted { producer: txn.producer, first: txn.first, marker: txn.last })
@@ -193,25 +198,25 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Builds the map from each key to its latest offset in the dirty range, stopping early if the map is full.
-    async fn fill_map(
+    async fn build_offset_map(
         &self,
-        target: &Patient,
+        target: &CompactionTarget,
         aborted: Vec<Aborted>,
         throttle: &mut Throttle,
     ) -> Result<OffsetMap, CleanError> {
-        let Cleanable { from, end, .. } = target.part;
+        let Cleanable { from, end, .. } = target.cleanable;
         let settings = self.inner.cleaner.get();
         let seed = target.key.topic.0.as_u64_pair().1 ^ self.inner.now.get().mono.0;
         let map = OffsetMap::new(from, end, settings.dedupe_bytes, settings.load_ppm, seed);
         let mut fill = Fill::new(map, from, aborted);
-        let mut yielder = Pace::default();
-        let mut window = Window::default();
-        for segment in self.segments_of(target, from, end) {
-            let file = self.open_closed(target, &segment).await?;
-            window = self.window(target, &segment).with_memory_of(window);
+        let mut yielder = CleanerYield::default();
+        let mut window = CleanerReadWindow::default();
+        for segment in self.segments_to_clean(target, from, end) {
+            let file = self.open_segment_to_clean(target, &segment).await?;
+            window = self.cleaner_window(target, &segment).with_memory_of(window);
             while !window.is_done() {
-                let wanted = window.wanted();
-                self.throttled(target, throttle, wanted.map_or(0, |(_, len)| len), 0).await?;
+                let wanted = window.next_read();
+                self.throttle_cleaner(target, throttle, wanted.map_or(0, |(_, len)| len), 0).await?;
                 let buffer = window.buffer(wanted);
                 let work = async {
                     while let Some(batch) = window.next()? {
@@ -223,7 +228,7 @@ impl<D: Disk> Shard<D> {
                     Ok(true)
                 };
                 let (read, worked) = join(self.read_window(&file, wanted, buffer), work).await;
-                let corrupt = |damaged| CleanError::Damaged { base: segment.base, damaged };
+                let corrupt = |damaged| CleanError::Corrupt { base: segment.base, damaged };
                 if !worked.map_err(corrupt)? {
                     return Ok(fill.finish());
                 }
@@ -238,9 +243,9 @@ impl<D: Disk> Shard<D> {
 
     /// Writes the retained records of a segment group to a new segment. Returns `None` if the group is a single segment
     /// that would not change.
-    async fn rewrite(
+    async fn rewrite_segment_group(
         &self,
-        target: &Patient,
+        target: &CompactionTarget,
         group: &Group,
         survivors: &mut Survivors<'_>,
         interval: u32,
@@ -249,17 +254,17 @@ impl<D: Disk> Shard<D> {
         let before: Tally = survivors.tally();
         let mut cleaned = CleanedSegment::create(&self.inner.disk, target.key, group.base, interval).await?;
         let mut last_append = WallMs(i64::MIN);
-        let mut yielder = Pace { paused_at: survivors.worked() };
-        let mut window = Window::default();
-        for segment in self.segments_of(target, group.base, group.end) {
+        let mut yielder = CleanerYield { paused_at: survivors.worked() };
+        let mut window = CleanerReadWindow::default();
+        for segment in self.segments_to_clean(target, group.base, group.end) {
             last_append = last_append.max(segment.last_append);
-            let file = self.open_closed(target, &segment).await?;
-            window = self.window(target, &segment).with_memory_of(window);
+            let file = self.open_segment_to_clean(target, &segment).await?;
+            window = self.cleaner_window(target, &segment).with_memory_of(window);
             while !window.is_done() {
-                let wanted = window.wanted();
+                let wanted = window.next_read();
                 let (at, blocks) = cleaned.take_blocks();
                 let len = wanted.map_or(0, |(_, len)| len);
-                self.throttled(target, throttle, len, blocks.len()).await?;
+                self.throttle_cleaner(target, throttle, len, blocks.len()).await?;
                 let (output, buffer) = (cleaned.file.clone(), window.buffer(wanted));
                 let pending = &mut cleaned.pending;
                 let work = async {
@@ -271,11 +276,11 @@ impl<D: Disk> Shard<D> {
                 };
                 let write = self.write_padded(&output, at, &blocks);
                 let (read, worked, wrote) = join3(self.read_window(&file, wanted, buffer), work, write).await;
-                let corrupt = |damaged| CleanError::Damaged { base: segment.base, damaged };
+                let corrupt = |damaged| CleanError::Corrupt { base: segment.base, damaged };
                 worked.map_err(corrupt)?;
                 wrote?;
-                cleaned.give_back(blocks);
-                cleaned.count().map_err(|TooLarge| CleanError::TooLarge { base: group.base })?;
+                cleaned.recycle(blocks);
+                cleaned.index_pending().map_err(|TooLarge| CleanError::TooLarge { base: group.base })?;
                 if let Some(requested) = wanted {
                     window.fill(requested, read?).map_err(corrupt)?;
                 }
@@ -284,25 +289,29 @@ impl<D: Disk> Shard<D> {
         if group.count == 1 && survivors.tally().batches_changed == before.batches_changed {
             return Ok(None);
         }
-        self.throttled(target, throttle, 0, cleaned.pending.len()).await?;
+        self.throttle_cleaner(target, throttle, 0, cleaned.pending.len()).await?;
         Ok(Some(self.finish_cleaned(cleaned, last_append).await?))
     }
 
-    fn window(&self, target: &Patient, segment: &Part) -> Window {
+    fn cleaner_window(&self, target: &CompactionTarget, segment: &SegmentToClean) -> CleanerReadWindow {
         let state = self.inner.state.borrow();
         let epochs = state.by_key(target.key).map(|p| p.epochs.clone()).unwrap_or_default();
-        Window::new(segment.base, segment.bytes, segment.end, epochs)
+        CleanerReadWindow::new(segment.base, segment.bytes, segment.end, epochs)
     }
 
-    async fn open_closed(&self, target: &Patient, segment: &Part) -> Result<D::File, CleanError> {
+    async fn open_segment_to_clean(
+        &self,
+        target: &CompactionTarget,
+        segment: &SegmentToClean,
+    ) -> Result<D::File, CleanError> {
         let name = FileName::partition_dir(target.key).join(SegmentFile::Log.name(segment.base));
         Ok(self.inner.disk.open(&name, Open::Existing).await?)
     }
 
     /// Waits until the throttle allows this much I/O. Returns `Interrupted` if the round must stop.
-    async fn throttled(
+    async fn throttle_cleaner(
         &self,
-        target: &Patient,
+        target: &CompactionTarget,
         throttle: &mut Throttle,
         read: usize,
         written: usize,
@@ -313,10 +322,10 @@ impl<D: Disk> Shard<D> {
             {
                 let mut state = self.inner.state.borrow_mut();
                 let partition = state.partition(target.slot);
-                let is_quiescing = partition.as_ref().is_some_and(|p| p.rest != Rest::None);
-                let is_eligible = partition
-                    .is_some_and(|p| p.settings.cleanup.compacts() && !p.fenced && p.damages.is_empty())
-                    && !is_quiescing;
+                let is_quiescing = partition.as_ref().is_some_and(|p| p.quiesce != QuiesceState::None);
+                let is_eligible = partition.is_some_and(|p| {
+                    p.settings.cleanup.compacts() && !p.quarantined && p.corrupt_ranges.is_empty()
+                }) && !is_quiescing;
                 let is_low_on_space = state.health.space_level() != SpaceLevel::Plenty;
                 let settings = self.inner.cleaner.get();
                 if self.is_stopping()
@@ -341,7 +350,7 @@ impl<D: Disk> Shard<D> {
 }
 
 /// A closed segment that the round reads.
-struct Part {
+struct SegmentToClean {
     base: Offset,
     bytes: u64,
     end: Offset,

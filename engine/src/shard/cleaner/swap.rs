@@ -20,14 +20,14 @@ use crate::io::{Disk, DiskFault, DiskResult, FileName};
 use crate::log::Damages;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
-use crate::partition::cursors::Cursors;
+use crate::partition::cursors::ReadCursors;
 use crate::partition::hosted::SwapState;
 use crate::partition::stored::PartitionState;
 use crate::shard::recovery::error::LossPolicy;
 use crate::shard::state::Shard;
 
 /// The files that compaction writes for a segment. Producer snapshots are not rewritten.
-const CLEANED: [SegmentFile; 3] = [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex];
+const CLEANED_FILES: [SegmentFile; 3] = [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex];
 
 /// Both checkpoints must record a new segment before the old files are deleted. Recovery may fall back to the older
 /// checkpoint, which would otherwise describe files that have been replaced.
@@ -41,14 +41,14 @@ pub(crate) fn swap_file(core: CoreId) -> FileName {
 /// Deletes the `.cleaned` files. The deletion is synced, because nothing refers to them once `swap` is removed.
 pub(crate) async fn remove_cleaned<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     let dir = FileName::partition_dir(swap.key);
-    for kind in CLEANED {
+    for kind in CLEANED_FILES {
         disk.remove(&dir.join(kind.cleaned_name(swap.base))).await?;
     }
-    sync_if_there(disk, &dir).await
+    sync_dir_if_exists(disk, &dir).await
 }
 
 /// Syncs a directory, unless it no longer exists.
-async fn sync_if_there<D: Disk>(disk: &D, dir: &FileName) -> DiskResult<()> {
+async fn sync_dir_if_exists<D: Disk>(disk: &D, dir: &FileName) -> DiskResult<()> {
     match disk.sync_dir(dir).await {
         Err(error) if error.fault == DiskFault::NotFound => Ok(()),
         synced => synced,
@@ -64,7 +64,7 @@ async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
         return Ok(());
     }
     let exists = |name: &FileName| entries.iter().any(|entry| entry.name == *name);
-    for kind in CLEANED {
+    for kind in CLEANED_FILES {
         let (cleaned, name) = (dir.join(kind.cleaned_name(swap.base)), dir.join(kind.name(swap.base)));
         if !exists(&cleaned) {
             continue;
@@ -145,7 +145,7 @@ pub(crate) async fn recover_swaps<D: Disk>(
         };
         // This is false if retention has since deleted the segment and its files.
         if state.segments.replace(segment, swap.end) {
-            forget_damage(&mut state.damages, &swap);
+            clear_corrupt_ranges(&mut state.corrupt_ranges, &swap);
             state.aborted.forget(swap.base, swap.end);
             state.gaps = true;
             rename_files(disk, &swap).await?;
@@ -161,14 +161,14 @@ async fn quarantine_if_swapping<D: Disk>(disk: &D, state: &mut PartitionState) -
     let entries = disk.list(&FileName::partition_dir(state.key)).await?;
     if entries.iter().any(|entry| entry.name.base().ends_with(DELETED_SUFFIX)) {
         tracing::error!(partition = %state.key, "quarantined a partition whose segments compaction was replacing");
-        state.fenced = true;
+        state.quarantined = true;
     }
     Ok(())
 }
 
 /// Drops the quarantined ranges of the replaced segments. Every batch was valid when it was rewritten, so corruption
 /// found since then affects only the old files.
-fn forget_damage(ranges: &mut Damages, swap: &Swap) {
+fn clear_corrupt_ranges(ranges: &mut Damages, swap: &Swap) {
     let starts: Vec<Offset> = ranges.as_slice().iter().map(|range| range.first).collect();
     for first in starts.into_iter().filter(|first| swap.base <= *first && *first < swap.end) {
         ranges.remove(first);
@@ -182,7 +182,7 @@ async fn remove_deleted<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
             disk.remove(&entry.name).await?;
         }
     }
-    sync_if_there(disk, &dir).await
+    sync_dir_if_exists(disk, &dir).await
 }
 
 impl<D: Disk> Shard<D> {
@@ -192,7 +192,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Durably deletes the core's `swap` file.
-    pub(crate) async fn forget_swap(&self) -> DiskResult<()> {
+    pub(crate) async fn remove_swap_file(&self) -> DiskResult<()> {
         self.inner.disk.remove(&swap_file(self.inner.core)).await?;
         self.inner.disk.sync_dir(&FileName::core_dir(self.inner.core)).await
     }
@@ -205,29 +205,29 @@ impl<D: Disk> Shard<D> {
     pub(crate) async fn swap_segments(&self, slot: u32, swap: &Swap, cleaned: Option<Offset>) -> bool {
         while let Err(error) = self.store_swap(swap).await {
             tracing::warn!(partition = %swap.key, %error, "failed to write the compaction state file; retrying");
-            if !self.next_try(slot).await {
+            if !self.wait_to_retry_swap(slot).await {
                 return false;
             }
         }
-        self.set_swap(slot, SwapState::UnderWay);
+        self.set_swap_state(slot, SwapState::InProgress);
         while let Err(error) = rename_files(&self.inner.disk, swap).await {
             tracing::error!(partition = %swap.key, %error, "failed to rename compacted segment files; disk reads of this partition fail until a retry succeeds");
-            self.set_swap(slot, SwapState::Stuck);
-            if !self.next_try(slot).await {
+            self.set_swap_state(slot, SwapState::Failed);
+            if !self.wait_to_retry_swap(slot).await {
                 return false;
             }
         }
         {
             let mut state = self.inner.state.borrow_mut();
-            state.segments.note_name();
-            state.forget_read(swap.key);
+            state.segments.require_full_sync();
+            state.invalidate_read_caches(swap.key);
             let Some(partition) = state.partition(slot) else { return false };
             let segment = swap.segment.as_ref().expect("a committed swap has a segment");
             // Records removed by compaction must not be served from memory either.
-            partition.tail.forget_below(swap.end);
+            partition.tail.evict_below(swap.end);
             // The cursors are positions in the replaced files.
-            partition.cursors = Cursors::default();
-            forget_damage(&mut partition.damages, swap);
+            partition.cursors = ReadCursors::default();
+            clear_corrupt_ranges(&mut partition.corrupt_ranges, swap);
             partition.aborted.forget(swap.base, swap.end);
             for segments in [&mut partition.written, &mut partition.head] {
                 assert!(
@@ -239,22 +239,22 @@ impl<D: Disk> Shard<D> {
             partition.forget_compacted_aborts();
             partition.cleaned = partition.cleaned.max(cleaned.unwrap_or(Offset::ZERO));
         }
-        self.set_swap(slot, SwapState::Settled);
+        self.set_swap_state(slot, SwapState::Idle);
         for _ in 0..CHECKPOINTS {
             while !matches!(self.take_checkpoint().await, Ok(true)) {
-                if !self.next_try(slot).await {
+                if !self.wait_to_retry_swap(slot).await {
                     return false;
                 }
             }
         }
-        if let Err(error) = self.remove_replaced(swap).await {
+        if let Err(error) = self.remove_replaced_segments(swap).await {
             // The files remain until the partition's directory is cleaned up after the next start.
             tracing::warn!(partition = %swap.key, %error, "failed to delete old segment files after compaction; they remain until the next restart");
         }
         true
     }
 
-    fn set_swap(&self, slot: u32, swap: SwapState) {
+    fn set_swap_state(&self, slot: u32, swap: SwapState) {
         let mut state = self.inner.state.borrow_mut();
         if let Some(partition) = state.partition(slot) {
             partition.swap = swap;
@@ -265,18 +265,19 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Waits for the next tick. Returns false if the shard is stopping or the partition is gone.
-    async fn next_try(&self, slot: u32) -> bool {
+    async fn wait_to_retry_swap(&self, slot: u32) -> bool {
         self.inner.ticked.wait().await;
         !self.is_stopping() && self.inner.state.borrow().key_of(slot).is_some()
     }
 
-    async fn remove_replaced(&self, swap: &Swap) -> DiskResult<()> {
+    async fn remove_replaced_segments(&self, swap: &Swap) -> DiskResult<()> {
         let dir = FileName::partition_dir(swap.key);
         for entry in self.inner.disk.list(&dir).await? {
             if entry.name.base().ends_with(DELETED_SUFFIX) {
-                self.offer_file(swap.key, &entry.name, entry.len, self.offer_time(swap.key)).await?;
+                self.delete_or_keep_for_reuse(swap.key, &entry.name, entry.len, self.reuse_window(swap.key))
+                    .await?;
             }
         }
-        sync_if_there(&self.inner.disk, &dir).await
+        sync_dir_if_exists(&self.inner.disk, &dir).await
     }
 }

@@ -10,10 +10,10 @@
 //! | `repair` | replaces corrupt batches with those of another replica |
 //! | `rebuild` | verifies a whole log, or discards a corrupt one |
 
-pub(super) mod end;
-pub(super) mod examine;
+pub(super) mod failed_flush;
+pub(super) mod quarantine;
+pub(super) mod range_end;
 mod rebuild;
 pub(super) mod repair;
 pub(super) mod scrub;
 pub(super) mod scrub_state;
-pub(super) mod suspect;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::examine::Look;
+use super::quarantine::RangeVerification;
 use crate::base::{Offset, PartitionKey};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open};
 use crate::log::names::SegmentFile;
@@ -15,7 +15,7 @@ use crate::log::{Cause, DamagedRange};
 use crate::partition::next_write::SegmentFailure;
 use crate::record::BatchHeader;
 use crate::shard::reads::fetched::FetchError;
-use crate::shard::reads::source::{SegmentSource, short};
+use crate::shard::reads::source::{SegmentSource, short_file_error};
 use crate::shard::state::Shard;
 
 /// Why a repair failed. The range stays quarantined.
@@ -26,10 +26,10 @@ pub enum RepairError {
     UnknownPartition,
     /// No quarantined range starts at the first offset of the supplied batches.
     #[error("no corrupt range starts at offset {0}")]
-    NotDamaged(Offset),
+    NotCorrupt(Offset),
     /// The supplied batches do not match the corrupt range.
     #[error(transparent)]
-    Misfit(#[from] Misfit),
+    Mismatch(#[from] Misfit),
     /// This range of a compacted log can only be replaced in one piece.
     #[error("the batches fill only part of the range, and may have been compacted differently")]
     Partial,
@@ -41,7 +41,7 @@ pub enum RepairError {
     Disk(#[from] DiskError),
     /// The batches were written, but failed verification when read back.
     #[error("the repaired data failed verification: {}", .0.name())]
-    NotHeld(Cause),
+    VerificationFailed(Cause),
 }
 
 impl<D: Disk> Shard<D> {
@@ -49,9 +49,9 @@ impl<D: Disk> Shard<D> {
     /// compaction.
     pub(crate) fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<DamagedRange>> {
         let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for partition in self.inner.state.borrow().flawed() {
-            for range in partition.damages.as_slice() {
-                if range.end > partition.ends.log_start() || partition.settings.cleanup.compacts() {
+        for partition in self.inner.state.borrow().unhealthy_partitions() {
+            for range in partition.corrupt_ranges.as_slice() {
+                if range.end > partition.offsets.log_start() || partition.settings.cleanup.compacts() {
                     ranges.entry(partition.key).or_default().push(*range);
                 }
             }
@@ -63,11 +63,11 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn corrupt_ranges(&self, key: PartitionKey) -> Vec<DamagedRange> {
         let Ok(partition) = self.hosted(key) else { return Vec::new() };
         partition
-            .damages
+            .corrupt_ranges
             .as_slice()
             .iter()
             .copied()
-            .filter(|range| range.end > partition.ends.log_start())
+            .filter(|range| range.end > partition.offsets.log_start())
             .collect()
     }
 
@@ -83,14 +83,14 @@ impl<D: Disk> Shard<D> {
             if !known {
                 return Err(RepairError::UnknownPartition);
             }
-            self.tend(key).ok_or(RepairError::Busy)?
+            self.try_lock_closed_segments(key).ok_or(RepairError::Busy)?
         };
-        let repaired = self.repair_tended(slot, key, first, piece).await;
-        self.stop_tending(slot);
+        let repaired = self.repair_locked(slot, key, first, piece).await;
+        self.unlock_closed_segments(slot);
         repaired
     }
 
-    async fn repair_tended(
+    async fn repair_locked(
         &self,
         slot: u32,
         key: PartitionKey,
@@ -100,9 +100,11 @@ impl<D: Disk> Shard<D> {
         let (range, patch) = {
             let state = self.inner.state.borrow();
             let partition = state.by_key(key).ok_or(RepairError::UnknownPartition)?;
-            let quarantined =
-                partition.damages.holding(first).filter(|range| range.first == first || partition.gaps);
-            let range = *quarantined.ok_or(RepairError::NotDamaged(first))?;
+            let quarantined = partition
+                .corrupt_ranges
+                .holding(first)
+                .filter(|range| range.first == first || partition.gaps);
+            let range = *quarantined.ok_or(RepairError::NotCorrupt(first))?;
             let patch = repair::fit(&range, piece, partition.gaps, &partition.epochs)?;
             // Only an exact fit shows that the peer compacted the range in the same way.
             if partition.gaps && patch.rest.is_some() && !is_independent_of_compaction(piece, range.first) {
@@ -111,26 +113,30 @@ impl<D: Disk> Shard<D> {
             (range, patch)
         };
         if range.cause == Cause::Missing {
-            self.put_file_back(key, range.segment).await?;
+            self.recreate_segment_file(key, range.segment).await?;
         }
-        let source = self.source(key, range.segment).await.map_err(refused)?;
+        let source = self.open_source(key, range.segment).await.map_err(to_repair_error)?;
         let written = self.write_patch(slot, &source, &patch, piece).await;
-        self.inner.state.borrow_mut().forget_read(key);
+        self.inner.state.borrow_mut().invalidate_read_caches(key);
         written?;
         let reached = |position, _| position >= patch.end_position;
-        match self.look(&source, patch.position, range.first, reached).await.map_err(refused)? {
-            Look::Flawed { position, cause, .. } if position < patch.end_position => {
-                Err(RepairError::NotHeld(cause))
+        match self
+            .verify_range(&source, patch.position, range.first, reached)
+            .await
+            .map_err(to_repair_error)?
+        {
+            RangeVerification::Corrupt { position, cause, .. } if position < patch.end_position => {
+                Err(RepairError::VerificationFailed(cause))
             }
             _ => {
-                self.lift(slot, &range, &patch);
+                self.mark_range_repaired(slot, &range, &patch);
                 Ok(patch.rest)
             }
         }
     }
 
     /// Recreates a missing segment file and syncs its directory.
-    async fn put_file_back(&self, key: PartitionKey, base: Offset) -> DiskResult<()> {
+    async fn recreate_segment_file(&self, key: PartitionKey, base: Offset) -> DiskResult<()> {
         let dir = FileName::partition_dir(key);
         let name = dir.join(SegmentFile::Log.name(base));
         match self.inner.disk.open(&name, Open::Existing).await {
@@ -158,7 +164,7 @@ impl<D: Disk> Shard<D> {
             let mut state = self.inner.state.borrow_mut();
             let partition = state.partition(slot).ok_or(RepairError::UnknownPartition)?;
             let active = partition.segment.index.base() == source.base;
-            if active && (partition.suspect || blocks_end > partition.segment.flushed) {
+            if active && (partition.flush_failed || blocks_end > partition.segment.flushed) {
                 return Err(RepairError::Busy);
             }
             active
@@ -166,18 +172,18 @@ impl<D: Disk> Shard<D> {
         let mut at = begin;
         while at < blocks_end {
             let len = (blocks_end - at).min(IO_BYTES_MAX as u64) as usize;
-            let mut buffer = self.take_io(len).await;
+            let mut buffer = self.acquire_io_buffer(len).await;
             buffer[..len].fill(0);
             let (start, stop) = (patch.position.max(at), end.min(at + len as u64));
             // Preserve the surrounding bytes in the first and last block.
             if start > at {
-                let (part, existing) = ((start - at) as usize, self.block_at(source, at).await?);
-                let existing = existing.get(..part).ok_or_else(|| short(source))?;
+                let (part, existing) = ((start - at) as usize, self.read_block_at(source, at).await?);
+                let existing = existing.get(..part).ok_or_else(|| short_file_error(source))?;
                 buffer[..part].copy_from_slice(existing);
             }
             if stop < at + len as u64 {
                 let last = (stop / BLOCK as u64) * BLOCK as u64;
-                match self.block_at(source, last).await {
+                match self.read_block_at(source, last).await {
                     Ok(existing) => {
                         let (from, to) = ((stop - last) as usize, existing.len());
                         let into = (last - at) as usize;
@@ -195,14 +201,14 @@ impl<D: Disk> Shard<D> {
             buffer[(start - at) as usize..(stop - at) as usize].copy_from_slice(bytes);
             let written = self.inner.disk.write(source.file()?, at, self.inner.disk.seal(buffer, len)).await;
             if let Err(error) = written {
-                self.inner.state.borrow_mut().note_unanswered(&error);
+                self.inner.state.borrow_mut().record_if_timed_out(&error);
                 return Err(error.into());
             }
             at += len as u64;
         }
         if !active && patch.rest.is_none() && self.inner.disk.len(source.file()?).await? > source.end {
             let truncated = self.inner.disk.truncate(source.file()?, source.end).await;
-            truncated.inspect_err(|error| self.inner.state.borrow_mut().note_unanswered(error))?;
+            truncated.inspect_err(|error| self.inner.state.borrow_mut().record_if_timed_out(error))?;
         }
         if let Err(error) = self.inner.disk.flush(source.file()?).await {
             if active {
@@ -214,21 +220,21 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Reads one block, which may be short at the end of the file.
-    async fn block_at(&self, source: &SegmentSource<D>, at: u64) -> DiskResult<Vec<u8>> {
-        self.inner.state.borrow_mut().make_read_room(&self.inner.disk);
+    async fn read_block_at(&self, source: &SegmentSource<D>, at: u64) -> DiskResult<Vec<u8>> {
+        self.inner.state.borrow_mut().free_memory_for_read(&self.inner.disk);
         let chunk = self.inner.disk.read(source.file()?, at, BLOCK).await?;
         Ok(chunk.to_vec())
     }
 
     /// Removes the repaired part of a range from quarantine.
-    fn lift(&self, slot: u32, range: &DamagedRange, patch: &Patch) {
+    fn mark_range_repaired(&self, slot: u32, range: &DamagedRange, patch: &Patch) {
         let mut state = self.inner.state.borrow_mut();
         let Some(partition) = state.partition(slot) else { return };
         let key = partition.key;
-        if partition.damages.remove(range.first).is_some()
+        if partition.corrupt_ranges.remove(range.first).is_some()
             && let Some(rest) = patch.rest
         {
-            partition.damages.add(rest);
+            partition.corrupt_ranges.add(rest);
         }
         state.stats.repaired_bytes += patch.end_position - patch.position;
         tracing::info!(
@@ -255,7 +261,7 @@ fn is_independent_of_compaction(mut batches: &[u8], mut next: Offset) -> bool {
 }
 
 /// Converts an error from opening or reading the segment.
-fn refused(error: FetchError) -> RepairError {
+fn to_repair_error(error: FetchError) -> RepairError {
     match error {
         FetchError::Disk(error) => RepairError::Disk(error),
         // Retention deleted the segment, or the partition is gone.

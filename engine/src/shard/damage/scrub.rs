@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use super::examine::{LOOK_BYTES, Look};
+use super::quarantine::{RangeVerification, VERIFY_BYTES};
 use super::scrub_state::ScrubLimits;
 use crate::base::{Offset, WallMs};
 use crate::io::{Disk, DiskResult, FileName};
@@ -21,7 +21,7 @@ const SAVE_BYTES: u64 = 256 * 1024 * 1024;
 
 /// The minimum number of bytes that a step is charged against the rate limit, since even a small segment must be
 /// opened.
-const LOOK_COST_MIN: u64 = 64 * 1024;
+const STEP_COST_MIN: u64 = 64 * 1024;
 
 /// The progress of one core's scrubber.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,13 +29,13 @@ pub struct ScrubReport {
     /// The number of passes started.
     pub pass: u64,
     /// Whether a pass is in progress.
-    pub under_way: bool,
+    pub in_progress: bool,
     /// Bytes checked in the current pass, or in the last pass if none is in progress.
     pub checked: u64,
     /// The current size of all segments, which is what one pass covers.
     pub total: u64,
     /// The number of corrupt ranges found by the pass.
-    pub damaged: u64,
+    pub corrupt_ranges: u64,
     /// When the pass started.
     pub began: WallMs,
     /// When the last complete pass ended, or 0 if none has.
@@ -44,20 +44,20 @@ pub struct ScrubReport {
 
 impl<D: Disk> Shard<D> {
     /// Sets this core's share of the scrub limits. A pass in progress continues under the new limits.
-    pub fn set_scrub(&self, limits: ScrubLimits) {
+    pub fn set_scrub_limits(&self, limits: ScrubLimits) {
         self.inner.scrub.limits.set(limits);
     }
 
     /// Returns the scrubber's progress.
     #[must_use]
     pub fn scrub_report(&self) -> ScrubReport {
-        let scrub = *self.inner.scrub.scrub.borrow();
+        let scrub = *self.inner.scrub.progress.borrow();
         ScrubReport {
             pass: scrub.pass,
-            under_way: scrub.at.is_some(),
+            in_progress: scrub.at.is_some(),
             checked: scrub.checked,
             total: self.bytes_to_scrub(),
-            damaged: scrub.damaged,
+            corrupt_ranges: scrub.damaged,
             began: scrub.began,
             ended: scrub.ended,
         }
@@ -93,14 +93,14 @@ impl<D: Disk> Shard<D> {
             if !inner.scrub.loaded.get() {
                 self.load_scrub().await;
             }
-            if inner.scrub.scrub.borrow().is_due(now.wall, limits.interval_ms) {
-                inner.scrub.scrub.borrow_mut().begin(now.wall);
+            if inner.scrub.progress.borrow().is_due(now.wall, limits.interval_ms) {
+                inner.scrub.progress.borrow_mut().begin(now.wall);
                 inner.scrub.saved.set(0);
             }
-            let at = inner.scrub.scrub.borrow().at;
+            let at = inner.scrub.progress.borrow().at;
             match at {
                 Some(at) if throttle.may_go(now.mono, limits.bytes_per_second) => {
-                    throttle.spend(self.scrub_some(at).await);
+                    throttle.spend(self.scrub_step(at).await);
                 }
                 _ => wait.await,
             }
@@ -112,7 +112,7 @@ impl<D: Disk> Shard<D> {
         let read = self.inner.disk.read_small(&name, SCRUB_FILE_BYTES_MAX).await;
         let scrub = read.ok().flatten().and_then(|bytes| Scrub::decode(&bytes)).unwrap_or_default();
         self.inner.scrub.saved.set(scrub.checked);
-        self.inner.scrub.scrub.replace(scrub);
+        self.inner.scrub.progress.replace(scrub);
         self.inner.scrub.loaded.set(true);
     }
 
@@ -122,7 +122,7 @@ impl<D: Disk> Shard<D> {
         if !state.loaded.get() {
             return Ok(());
         }
-        let scrub = *state.scrub.borrow();
+        let scrub = *state.progress.borrow();
         self.inner.disk.replace(&self.scrub_file(), scrub.encode().into_bytes()).await?;
         state.saved.set(scrub.checked);
         Ok(())
@@ -133,10 +133,10 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Runs one scrub step from `at`. Returns the bytes to charge against the rate limit.
-    async fn scrub_some(&self, at: ScrubPlace) -> u64 {
+    async fn scrub_step(&self, at: ScrubPlace) -> u64 {
         let Some(at) = self.scrub_target(at) else {
             {
-                let mut scrub = self.inner.scrub.scrub.borrow_mut();
+                let mut scrub = self.inner.scrub.progress.borrow_mut();
                 (scrub.at, scrub.ended) = (None, self.inner.now.get().wall);
                 tracing::info!(
                     core = self.inner.core.0,
@@ -146,8 +146,8 @@ impl<D: Disk> Shard<D> {
                     "scrubber finished verifying all segments"
                 );
             }
-            self.save_or_warn().await;
-            return LOOK_COST_MIN;
+            self.save_scrub_or_warn().await;
+            return STEP_COST_MIN;
         };
         // Bytes that are read again to confirm corruption are charged too.
         let reread_bytes = Cell::new(0);
@@ -158,18 +158,18 @@ impl<D: Disk> Shard<D> {
         };
         let bytes = if position == u64::MAX { 0 } else { position.saturating_sub(at.position) };
         let checked = {
-            let mut scrub = self.inner.scrub.scrub.borrow_mut();
+            let mut scrub = self.inner.scrub.progress.borrow_mut();
             scrub.checked += bytes;
             scrub.at = Some(ScrubPlace { position, next, ..at });
             scrub.checked
         };
         if checked >= self.inner.scrub.saved.get() + SAVE_BYTES {
-            self.save_or_warn().await;
+            self.save_scrub_or_warn().await;
         }
-        (bytes + reread_bytes.get()).max(LOOK_COST_MIN)
+        (bytes + reread_bytes.get()).max(STEP_COST_MIN)
     }
 
-    async fn save_or_warn(&self) {
+    async fn save_scrub_or_warn(&self) {
         if let Err(error) = self.save_scrub().await {
             tracing::warn!(%error, "failed to save scrubber progress");
         }
@@ -208,71 +208,78 @@ impl<D: Disk> Shard<D> {
         reread_bytes: &Cell<u64>,
     ) -> Result<(u64, Offset), FetchError> {
         let revision = self.hosted(at.key)?.revision;
-        let mut source = match self.source(at.key, at.segment).await {
+        let mut source = match self.open_source(at.key, at.segment).await {
             Ok(source) => source,
             Err(FetchError::Disk(error)) => {
-                let found = self.list_unopened(at.key, revision, at.segment, error)?;
-                self.inner.scrub.scrub.borrow_mut().damaged += u64::from(found);
+                let found = self.quarantine_segment(at.key, revision, at.segment, error)?;
+                self.inner.scrub.progress.borrow_mut().damaged += u64::from(found);
                 return Ok((u64::MAX, Offset(i64::MAX)));
             }
             Err(error) => return Err(error),
         };
-        if let Some(range) = self.listed(&source, at.position) {
-            self.look_again(source, range).await?;
+        if let Some(range) = self.quarantined_range_at(&source, at.position) {
+            self.recheck_quarantined_range(source, range).await?;
             return Ok((u64::from(range.end_position), range.end));
         }
-        let until = at.position + LOOK_BYTES as u64;
-        if let Some(quarantined) = self.listed_after(&source, at.position) {
+        let until = at.position + VERIFY_BYTES as u64;
+        if let Some(quarantined) = self.next_quarantined_position(&source, at.position) {
             source.end_at(quarantined);
         }
         let should_stop = |position, _| position >= until;
-        match self.look(&source, at.position, at.next, should_stop).await? {
-            Look::Sound { position, next } => Ok((position, next)),
-            Look::Flawed { position, next, cause } => {
-                if at.position > 0 && !self.is_flawed(&source, (position, next), reread_bytes).await? {
+        match self.verify_range(&source, at.position, at.next, should_stop).await? {
+            RangeVerification::Valid { position, next } => Ok((position, next)),
+            RangeVerification::Corrupt { position, next, cause } => {
+                if at.position > 0
+                    && !self.confirm_corruption(&source, (position, next), reread_bytes).await?
+                {
                     // The segment has been rewritten, so the saved position is no longer a batch boundary.
                     return Ok((u64::MAX, Offset(i64::MAX)));
                 }
                 // Reopen the whole segment, because the corrupt range may extend past the limit set above.
-                let whole = self.source(at.key, at.segment).await?;
+                let whole = self.open_source(at.key, at.segment).await?;
                 if whole.revision != source.revision {
                     // Compaction replaced the segment. The next pass verifies the new one.
                     return Ok((u64::MAX, Offset(i64::MAX)));
                 }
-                let range = self.damaged_range(&whole, position, next, cause).await?;
-                let found = self.list(at.key, whole.revision, range);
-                self.inner.scrub.scrub.borrow_mut().damaged += u64::from(found);
+                let range = self.find_corrupt_range(&whole, position, next, cause).await?;
+                let found = self.quarantine_range(at.key, whole.revision, range);
+                self.inner.scrub.progress.borrow_mut().damaged += u64::from(found);
                 Ok((u64::from(range.end_position), range.end))
             }
         }
     }
 
     /// Whether a scan from a trusted batch boundary also finds corruption at position `at`.
-    async fn is_flawed(
+    async fn confirm_corruption(
         &self,
         source: &SegmentSource<D>,
         (at, expected): (u64, Offset),
         reread_bytes: &Cell<u64>,
     ) -> Result<bool, FetchError> {
-        let (position, next) = self.sound_start(source, expected).await?;
+        let (position, next) = self.find_valid_start(source, expected).await?;
         reread_bytes.set(at.saturating_sub(position));
-        let result = self.look(source, position, next, |reached, _| reached > at).await?;
-        Ok(matches!(result, Look::Flawed { position: corrupt_at, .. } if corrupt_at == at))
+        let result = self.verify_range(source, position, next, |reached, _| reached > at).await?;
+        Ok(matches!(result, RangeVerification::Corrupt { position: corrupt_at, .. } if corrupt_at == at))
     }
 
     /// Verifies a quarantined range again, and lifts the quarantine if it is now valid.
-    async fn look_again(&self, mut source: SegmentSource<D>, range: DamagedRange) -> Result<(), FetchError> {
+    async fn recheck_quarantined_range(
+        &self,
+        mut source: SegmentSource<D>,
+        range: DamagedRange,
+    ) -> Result<(), FetchError> {
         let end = u64::from(range.end_position);
         source.end_at(end);
-        let result = self.look(&source, u64::from(range.position), range.first, |_, _| false).await?;
+        let result = self.verify_range(&source, u64::from(range.position), range.first, |_, _| false).await?;
         let mut state = self.inner.state.borrow_mut();
         let gaps = state.by_key(source.key).is_some_and(|p| p.gaps);
         // In a log with offset gaps, the last offsets of the range may not exist.
         let ends = |next| next == range.end || (gaps && next <= range.end);
-        let is_valid = matches!(result, Look::Sound { position, next } if position == end && ends(next));
+        let is_valid =
+            matches!(result, RangeVerification::Valid { position, next } if position == end && ends(next));
         let same = state.by_key(source.key).is_some_and(|p| p.revision == source.revision);
         let slot = state.slot(source.key).filter(|_| is_valid && same);
-        let removed = slot.and_then(|slot| state.partition(slot)?.damages.remove(range.first));
+        let removed = slot.and_then(|slot| state.partition(slot)?.corrupt_ranges.remove(range.first));
         if removed.is_some() {
             tracing::info!(
                 partition = %source.key,

@@ -17,7 +17,7 @@ pub struct ScrubLimits {
 /// The state of a shard's scrubber.
 pub(crate) struct ScrubState {
     pub(super) limits: Cell<ScrubLimits>,
-    pub(super) scrub: RefCell<Scrub>,
+    pub(super) progress: RefCell<Scrub>,
     /// Whether the saved progress has been loaded from disk.
     pub(super) loaded: Cell<bool>,
     /// The number of bytes checked when progress was last saved.
@@ -30,7 +30,7 @@ impl ScrubState {
     pub(crate) fn new(limits: ScrubLimits) -> ScrubState {
         ScrubState {
             limits: Cell::new(limits),
-            scrub: RefCell::default(),
+            progress: RefCell::default(),
             loaded: Cell::default(),
             saved: Cell::default(),
             total: Cell::default(),

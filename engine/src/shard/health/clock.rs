@@ -28,13 +28,13 @@ const FILE_BYTES_MAX: usize = 4096;
 const SAVE_EVERY: Duration = Duration::from_secs(300);
 
 /// The shorter interval used until the start or end of a clock jump has been saved.
-const SAVE_NEWS_EVERY: Duration = Duration::from_secs(5);
+const SAVE_CHANGE_EVERY: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Shard<D> {
     /// Returns the time used for age-based deletion. This is the wall clock unless that has jumped.
     #[must_use]
-    pub fn believed_time(&self, now: Now) -> WallMs {
-        self.inner.clock.believed(now)
+    pub fn trusted_time(&self, now: Now) -> WallMs {
+        self.inner.clock.trusted_time(now)
     }
 
     /// Returns the current time for assigning and validating the timestamps of records and offset commits.
@@ -73,8 +73,8 @@ impl<D: Disk> Shard<D> {
 
     /// Sets the total time that the machine has been suspended since startup, which the monotonic clock omits. Call it
     /// before [`Shard::tick`]. It is not needed on machines that never suspend.
-    pub fn slept(&self, total: Duration) {
-        self.inner.clock.asleep.set(total);
+    pub fn set_suspended_time(&self, total: Duration) {
+        self.inner.clock.suspended.set(total);
     }
 
     /// Trusts the wall clock at an operator's request, so that age-based deletion uses it again.
@@ -99,7 +99,7 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn watch_clock(&self, now: Now) {
         let clock = &self.inner.clock;
         let mut guard = clock.guard.get();
-        let event = guard.observe(now, clock.asleep.get());
+        let event = guard.observe(now, clock.suspended.get());
         clock.guard.set(guard);
         let mut known = clock.known.get();
         known.learn(now, guard.believed(now));
@@ -129,7 +129,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Loads the trusted time that the broker's previous run saved.
-    pub(crate) async fn recall_time(&self, now: Now) {
+    pub(crate) async fn load_saved_time(&self, now: Now) {
         let read = self.inner.disk.read_small(&FileName::new(FILE), FILE_BYTES_MAX).await;
         let saved = match read {
             Ok(None) => None,
@@ -159,19 +159,19 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// The file could not be written. A later call retries.
-    pub async fn remember_time(&self, now: Now) -> DiskResult<()> {
+    pub async fn save_time_if_due(&self, now: Now) -> DiskResult<()> {
         let clock = &self.inner.clock;
         let held = clock.guard.get().remembered(now).held;
-        let every = if clock.saved_held.get() == Some(held) { SAVE_EVERY } else { SAVE_NEWS_EVERY };
-        if clock.tried.get().is_some_and(|at| now.mono.since(at) < every) {
+        let every = if clock.saved_jump_flag.get() == Some(held) { SAVE_EVERY } else { SAVE_CHANGE_EVERY };
+        if clock.last_save_attempt.get().is_some_and(|at| now.mono.since(at) < every) {
             return Ok(());
         }
         self.save_time(now).await
     }
 
     /// Saves the trusted time during a clean shutdown, if a save has been attempted before.
-    pub(crate) async fn save_last_time(&self, now: Now) -> DiskResult<()> {
-        if self.inner.clock.tried.get().is_some() { self.save_time(now).await } else { Ok(()) }
+    pub(crate) async fn save_time_at_shutdown(&self, now: Now) -> DiskResult<()> {
+        if self.inner.clock.last_save_attempt.get().is_some() { self.save_time(now).await } else { Ok(()) }
     }
 
     async fn save_time(&self, now: Now) -> DiskResult<()> {
@@ -179,14 +179,14 @@ impl<D: Disk> Shard<D> {
             return Ok(());
         }
         let clock = &self.inner.clock;
-        clock.tried.set(Some(now.mono));
+        clock.last_save_attempt.set(Some(now.mono));
         let mut saved = clock.guard.get().remembered(now);
         if is_unset(now.wall) {
             // The wall clock is unset, so pass this run's best estimate on to the next start.
             saved.believed = self.present(now).now.wall;
         }
         self.inner.disk.replace(&FileName::new(FILE), encode(saved).into_bytes()).await?;
-        clock.saved_held.set(Some(saved.held));
+        clock.saved_jump_flag.set(Some(saved.held));
         Ok(())
     }
 }

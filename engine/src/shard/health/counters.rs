@@ -87,11 +87,11 @@ pub struct ShardStats {
     /// Extra reads issued after a read error to find the unreadable blocks.
     pub read_probes: u64,
     /// Corrupt segment ranges that are currently quarantined.
-    pub damaged_ranges: u64,
+    pub corrupt_ranges: u64,
     /// The total size of the quarantined ranges.
-    pub damaged_bytes: u64,
+    pub corrupt_bytes: u64,
     /// Partitions that are read-only because journal recovery found records missing.
-    pub partitions_fenced: u64,
+    pub partitions_quarantined: u64,
     /// 1 while the core's journal cannot be written.
     pub offline: u64,
     /// Journal files that failed. Their in-flight frames were rewritten to other files.
@@ -101,11 +101,11 @@ pub struct ShardStats {
     /// Partitions that reject appends because an operation on one of their files failed.
     pub partitions_offline: u64,
     /// Corrupt ranges found by readers and the scrubber.
-    pub damages_found: u64,
+    pub corruptions_found: u64,
     /// Corrupt or persistently unreadable ranges skipped while loading coordinator state.
-    pub load_ranges_passed_over: u64,
+    pub load_ranges_skipped: u64,
     /// The number of offsets skipped while loading coordinator state.
-    pub load_offsets_passed_over: u64,
+    pub load_offsets_skipped: u64,
     /// Bytes of corrupt ranges repaired from another replica.
     pub repaired_bytes: u64,
     /// Appends refused for lack of space on the disk.

@@ -14,14 +14,14 @@ const EROFS: i32 = 30;
 impl<D: Disk> Shard<D> {
     /// Marks the data directory as lost. The shard accepts, acknowledges and writes nothing until the process exits.
     /// Data in memory can still be read.
-    pub fn lose_directory(&self) {
+    pub fn mark_directory_lost(&self) {
         let inner = &self.inner;
         if self.has_lost_directory() {
             return;
         }
         let file = FileName::core_dir(inner.core);
         // Make in-flight frames fail without trying another journal file.
-        inner.broken.set(true);
+        inner.journal_failed.set(true);
         inner.closing.set(true);
         self.go_offline(
             OfflineCause::Directory,
@@ -46,7 +46,7 @@ impl<D: Disk> Shard<D> {
             let error = DiskError { op: DiskOp::Write, file, fault: DiskFault::Io, errno: EROFS };
             self.go_offline(OfflineCause::ReadOnly, &error);
         } else {
-            self.cause_over(OfflineCause::ReadOnly);
+            self.clear_offline_cause(OfflineCause::ReadOnly);
         }
     }
 }

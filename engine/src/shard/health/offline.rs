@@ -18,19 +18,19 @@ impl<D: Disk> Shard<D> {
 
     /// Handles a failure to make a journal file available. A running shard retries indefinitely. A draining shard that
     /// needs the file goes offline instead, because its requests have already had their grace period.
-    pub(crate) fn stops_short(&self, error: &DiskError) {
+    pub(crate) fn go_offline_if_draining(&self, error: &DiskError) {
         if self.inner.draining.get() && self.inner.state.borrow().journal.is_starved() {
             self.go_offline(OfflineCause::Checkpoint, error);
         }
     }
 
     /// Returns the disk error that keeps the core offline, or `Ok` if it is online.
-    pub(crate) fn why_offline(&self) -> DiskResult<()> {
+    pub(crate) fn check_online(&self) -> DiskResult<()> {
         self.inner.offline.error().map_or(Ok(()), Err)
     }
 
     /// Clears one offline cause. The core comes back online when none remain.
-    pub(crate) fn cause_over(&self, cause: OfflineCause) {
+    pub(crate) fn clear_offline_cause(&self, cause: OfflineCause) {
         if self.inner.offline.end(cause) {
             tracing::warn!(core = self.inner.core.0, "core is online again and accepts appends");
             self.wake_all();
@@ -41,11 +41,11 @@ impl<D: Disk> Shard<D> {
         let inner = &self.inner;
         let all = [
             &inner.committed,
-            &inner.room,
-            &inner.written,
+            &inner.capacity_freed,
+            &inner.writer_wakeup,
             &inner.files,
-            &inner.work,
-            &inner.ahead,
+            &inner.commit_wakeup,
+            &inner.read_ahead_wakeup,
             &inner.ticked,
             &inner.deleted,
         ];

@@ -12,10 +12,10 @@ pub(crate) struct ShardClock {
     /// A lower bound on the current time.
     pub(super) known: Cell<KnownTime>,
     /// How long the machine has been suspended since startup.
-    pub(super) asleep: Cell<Duration>,
+    pub(super) suspended: Cell<Duration>,
     /// When a write of the clock file was last attempted.
-    pub(super) tried: Cell<Option<Instant>>,
-    pub(super) saved_held: Cell<Option<bool>>,
+    pub(super) last_save_attempt: Cell<Option<Instant>>,
+    pub(super) saved_jump_flag: Cell<Option<bool>>,
 }
 
 impl ShardClock {
@@ -24,14 +24,14 @@ impl ShardClock {
         ShardClock {
             guard: Cell::new(ClockGuard::start(now, None, true)),
             known: Cell::new(KnownTime::start(now, None)),
-            asleep: Cell::new(Duration::ZERO),
-            tried: Cell::new(None),
-            saved_held: Cell::new(None),
+            suspended: Cell::new(Duration::ZERO),
+            last_save_attempt: Cell::new(None),
+            saved_jump_flag: Cell::new(None),
         }
     }
 
     /// Returns the time used for age-based deletion.
-    pub(crate) fn believed(&self, now: Now) -> WallMs {
+    pub(crate) fn trusted_time(&self, now: Now) -> WallMs {
         if planted(Bug::BelieveClockJump) { now.wall } else { self.guard.get().believed(now) }
     }
 }

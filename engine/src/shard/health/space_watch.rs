@@ -1,6 +1,6 @@
 //! Polls the free disk space, releases space when it is low, and logs changes of the space level.
 
-use super::space::{Space, SpaceLevel, SpaceLimits};
+use super::space::{SpaceLevel, SpaceLimits, SpaceTracker};
 use crate::base::{CoreId, Now};
 use crate::io::{Disk, DiskError, DiskFault, DiskResult, DiskSpace, FileName, Open};
 use crate::shard::state::Shard;
@@ -30,26 +30,26 @@ impl<D: Disk> Shard<D> {
 
     /// Whether space is low enough that deleted files must be released promptly.
     #[must_use]
-    pub fn is_tight_of_space(&self) -> bool {
-        self.inner.state.borrow().health.is_tight_of_space()
+    pub fn is_low_on_space(&self) -> bool {
+        self.inner.state.borrow().health.is_low_on_space()
     }
 
     /// Queries the free space and updates the space level.
     ///
     /// # Errors
     /// The file system could not be queried. The previous result stays in effect.
-    pub async fn read_space(&self, now: Now) -> DiskResult<SpaceLevel> {
+    pub async fn refresh_disk_space(&self, now: Now) -> DiskResult<SpaceLevel> {
         let disk = self.inner.disk.space().await?;
-        let needs_ballast_size = self.inner.state.borrow().health.space.asks_for_ballast(disk);
+        let needs_ballast_size = self.inner.state.borrow().health.space.needs_ballast_size(disk);
         let ballast = if needs_ballast_size { self.ballast_bytes().await.ok() } else { None };
         let mut guard = self.inner.state.borrow_mut();
         let state = &mut *guard;
-        state.health.space.know_ballast(ballast);
+        state.health.space.set_ballast_size(ballast);
         let unwritten = state.tails.unwritten() + state.frame.bytes();
-        state.health.space.read(now.mono, disk, unwritten as u64);
-        let reported = state.health.space.told();
-        if std::mem::replace(&mut state.health.space_told, reported) != reported {
-            tell(self.inner.core, &state.health.space);
+        state.health.space.update(now.mono, disk, unwritten as u64);
+        let reported = state.health.space.reported_level();
+        if std::mem::replace(&mut state.health.logged_space_level, reported) != reported {
+            log_space_level(self.inner.core, &state.health.space);
         }
         Ok(state.health.space.level())
     }
@@ -59,21 +59,21 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// A disk operation failed. The next call retries.
-    pub async fn look_at_space(&self, now: Now) -> DiskResult<()> {
-        self.read_space(now).await?;
-        if self.is_tight_of_space() {
+    pub async fn poll_disk_space(&self, now: Now) -> DiskResult<()> {
+        self.refresh_disk_space(now).await?;
+        if self.is_low_on_space() {
             self.drop_free_segments();
         }
-        if self.inner.core == CoreId(0) { self.tend_ballast().await } else { Ok(()) }
+        if self.inner.core == CoreId(0) { self.maintain_ballast().await } else { Ok(()) }
     }
 
     /// Returns whether `error` was caused by lack of space. If so, produce requests are rejected for a while.
-    pub(crate) fn is_out_of_space(&self, error: &DiskError) -> bool {
+    pub(crate) fn record_if_out_of_space(&self, error: &DiskError) -> bool {
         let out = error.fault == DiskFault::NoSpace;
         if out {
             let mut state = self.inner.state.borrow_mut();
             let now = self.inner.now.get().mono;
-            state.health.space.failed(now);
+            state.health.space.record_no_space(now);
             state.stats.no_space_errors += 1;
         }
         out
@@ -93,17 +93,17 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Deletes or recreates the ballast file according to the free space.
-    async fn tend_ballast(&self) -> DiskResult<()> {
+    async fn maintain_ballast(&self) -> DiskResult<()> {
         let disk = &self.inner.disk;
         let current = self.inner.state.borrow().health.ballast;
         if let Some(current) = current
-            && self.inner.state.borrow().health.space.ballast(current).is_none()
+            && self.inner.state.borrow().health.space.ballast_resize(current).is_none()
         {
             return Ok(());
         }
         let name = FileName::new(BALLAST);
         let current = self.ballast_bytes().await?;
-        let wanted = self.inner.state.borrow().health.space.ballast(current);
+        let wanted = self.inner.state.borrow().health.space.ballast_resize(current);
         match wanted {
             None => {}
             Some(0) => {
@@ -126,9 +126,9 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-fn tell(core: CoreId, space: &Space) {
+fn log_space_level(core: CoreId, space: &SpaceTracker) {
     let (core, free, floor) = (core.0, space.free(), space.floor());
-    match space.told() {
+    match space.reported_level() {
         SpaceLevel::Plenty => tracing::info!(
             core,
             free,

@@ -11,10 +11,10 @@ impl<D: Disk> Shard<D> {
     pub fn log_stats(&self, key: PartitionKey) -> Option<LogStats> {
         let state = self.inner.state.borrow();
         let partition = state.by_key(key)?;
-        let (bytes_in, records_in) = partition.taken;
+        let (bytes_in, records_in) = partition.appended_totals;
         Some(LogStats {
-            start: partition.ends.log_start(),
-            end: partition.ends.high_watermark(),
+            start: partition.offsets.log_start(),
+            end: partition.offsets.high_watermark(),
             bytes: partition.head.bytes(),
             bytes_in,
             records_in,
@@ -26,22 +26,22 @@ impl<D: Disk> Shard<D> {
     pub fn stats(&self) -> ShardStats {
         let state = self.inner.state.borrow();
         let mut stats = state.stats.clone();
-        state.segments.count(&mut stats);
+        state.segments.fill_stats(&mut stats);
         stats.partitions = state.by_key.len() as u64;
         stats.journal_bytes_used = state.journal.bytes_used();
         stats.pool_bytes = self.inner.disk.pool_size() as u64;
         stats.pool_bytes_free = self.inner.disk.pool_free() as u64;
         stats.unwritten_bytes = state.tails.unwritten() as u64;
         stats.offline = u64::from(self.inner.is_offline());
-        for partition in state.flawed() {
-            stats.damaged_ranges += partition.damages.as_slice().len() as u64;
-            stats.damaged_bytes += partition.damages.bytes();
-            stats.partitions_fenced += u64::from(partition.fenced);
+        for partition in state.unhealthy_partitions() {
+            stats.corrupt_ranges += partition.corrupt_ranges.as_slice().len() as u64;
+            stats.corrupt_bytes += partition.corrupt_ranges.bytes();
+            stats.partitions_quarantined += u64::from(partition.quarantined);
             stats.partitions_offline += u64::from(partition.offline);
         }
         stats.disk_bytes_free = state.health.space.free();
         stats.disk_bytes_floor = state.health.space.floor();
-        stats.disk_level = state.health.space.told() as u64;
+        stats.disk_level = state.health.space.reported_level() as u64;
         stats.ballast_bytes = state.health.ballast.unwrap_or(0);
         stats
     }

@@ -6,14 +6,14 @@ use smallvec::SmallVec;
 
 use crate::io::{BLOCK, Disk};
 use crate::journal::FrameEntry;
-use crate::partition::segment_file::Handle;
-use crate::partition::tail::Held;
+use crate::partition::segment_file::SegmentHandle;
+use crate::partition::tail::TailBatchLayout;
 
 /// The buffers and destination of one in-flight extent.
-pub(crate) struct Blocks<D: Disk> {
+pub(crate) struct ExtentWrite<D: Disk> {
     pub(super) slot: u32,
     /// The segment file, once opened. Stays unset if the partition has been deleted.
-    pub(super) file: OnceCell<Handle<D>>,
+    pub(super) file: OnceCell<SegmentHandle<D>>,
     pub(super) at: u64,
     /// The extent overwrites already flushed blocks in place, so the frame's flush also makes it durable.
     pub(super) in_place: bool,
@@ -22,7 +22,7 @@ pub(crate) struct Blocks<D: Disk> {
     pub(crate) failed: Cell<bool>,
 }
 
-impl<D: Disk> Blocks<D> {
+impl<D: Disk> ExtentWrite<D> {
     /// The segment file, if this extent overwrote its blocks in place.
     pub(super) fn overwritten(&self) -> Option<D::File> {
         let file = self.file.get().filter(|_| self.in_place && !self.failed.get())?;
@@ -35,11 +35,11 @@ impl<D: Disk> Blocks<D> {
     }
 
     /// How much of `entry`'s batch is already in its segment once the frame is durable.
-    pub(super) fn held(&self, entry: &FrameEntry) -> Held {
+    pub(super) fn placement(&self, entry: &FrameEntry) -> TailBatchLayout {
         match self.start_of(entry) {
-            _ if self.failed.get() => Held::Whole,
-            0 => Held::Extent,
-            _ => Held::Joined,
+            _ if self.failed.get() => TailBatchLayout::Whole,
+            0 => TailBatchLayout::Extent,
+            _ => TailBatchLayout::JoinedExtent,
         }
     }
 }

@@ -16,21 +16,21 @@ use std::cell::{Cell, OnceCell};
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 
-use super::blocks::Blocks;
+use super::blocks::ExtentWrite;
 use crate::base::PartitionKey;
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
-use crate::journal::{BatchPlace, Extent, ExtentView, FRAME_BYTES_MAX, Shape};
+use crate::journal::{BatchPlacement, BlockSplit, Extent, ExtentView, FRAME_BYTES_MAX};
 use crate::log::names::SegmentFile;
 use crate::log::segments::Place;
 use crate::partition::hosted::Partition;
 use crate::partition::next_write::SegmentFailure;
-use crate::partition::segment_file::Handle;
+use crate::partition::segment_file::SegmentHandle;
 use crate::shard::settings::ShardSettings;
 use crate::shard::state::Shard;
 use crate::shard::transfer::write_chunks;
 
 /// The number of attempts to read a block before an I/O error is reported.
-const READS_MAX: u32 = 5;
+const READ_ATTEMPTS_MAX: u32 = 5;
 
 /// Batches smaller than this are not combined into extents. On average one block of each batch goes to the journal
 /// anyway, so they would save too little.
@@ -38,45 +38,54 @@ const BATCH_BYTES_MIN: usize = 3 * BLOCK;
 
 impl<D: Disk> Partition<D> {
     /// Whether the partition usually appends enough per commit to write extents into a reused segment file.
-    pub(crate) fn gains_by_reuse(&self, settings: &ShardSettings) -> bool {
-        self.share.usual() >= settings.extent_bytes_min_used && !self.settings.is_relaxed()
+    pub(crate) fn benefits_from_reuse(&self, settings: &ShardSettings) -> bool {
+        self.commit_share.expected_bytes() >= settings.extent_bytes_min_reused && !self.settings.is_relaxed()
     }
 
     /// Whether a batch at `place` is written as an extent. If the batch, or the partition's usual volume per commit, is
     /// large enough, this also asks the segment writer to prepare segments for extents.
-    pub(crate) fn takes_extent(&mut self, place: Place, bytes: usize, settings: &ShardSettings) -> bool {
+    pub(crate) fn should_write_extent(
+        &mut self,
+        place: Place,
+        bytes: usize,
+        settings: &ShardSettings,
+    ) -> bool {
         let position = u64::from(place.position);
-        let shape = Shape::of(position, bytes);
+        let shape = BlockSplit::of(position, bytes);
         let end = position + (shape.head + shape.middle) as u64;
         let segment = &self.segment;
         let active = segment.index.base() == place.segment;
-        let bytes_min = match active && end <= segment.used_before {
-            true => settings.extent_bytes_min_used,
+        let bytes_min = match active && end <= segment.recycled_bytes {
+            true => settings.extent_bytes_min_reused,
             false => settings.extent_bytes_min,
         };
-        let usual_bytes = if bytes < BATCH_BYTES_MIN { 0 } else { self.share.usual().saturating_sub(BLOCK) };
+        let usual_bytes = if bytes < BATCH_BYTES_MIN {
+            0
+        } else {
+            self.commit_share.expected_bytes().saturating_sub(BLOCK)
+        };
         if shape.middle == 0 || shape.middle.max(usual_bytes) < bytes_min || self.settings.is_relaxed() {
             return false;
         }
-        self.extents = self.extents.max(bytes as u32);
-        active && segment.file.strong_count() > 0 && segment.named && end <= segment.reserved
+        self.largest_extent_bytes = self.largest_extent_bytes.max(bytes as u32);
+        active && segment.file.strong_count() > 0 && segment.directory_synced && end <= segment.reserved
     }
 }
 
 impl<D: Disk> Shard<D> {
     /// Converts the extents of a sealed frame into pending segment writes.
-    pub(crate) fn place_extents(&self, extents: Vec<Extent<D::Buf>>) -> SmallVec<[Blocks<D>; 2]> {
+    pub(crate) fn place_extents(&self, extents: Vec<Extent<D::Buf>>) -> SmallVec<[ExtentWrite<D>; 2]> {
         if extents.is_empty() {
             return SmallVec::new();
         }
         let mut state = self.inner.state.borrow_mut();
         let place = |extent: Extent<D::Buf>| {
             let end = extent.at + extent.bytes() as u64;
-            Blocks {
+            ExtentWrite {
                 slot: extent.slot,
                 file: OnceCell::new(),
                 at: extent.at,
-                in_place: state.partition(extent.slot).is_some_and(|p| end <= p.segment.used_before),
+                in_place: state.partition(extent.slot).is_some_and(|p| end <= p.segment.recycled_bytes),
                 failed: Cell::new(false),
                 chunks: extent.buffers.into_iter().map(|(b, bytes)| self.inner.disk.seal(b, bytes)).collect(),
             }
@@ -90,7 +99,11 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// Returns one of the errors if any write or flush fails.
-    pub(crate) async fn write_extents(&self, extents: &[Blocks<D>], shares_flush: bool) -> DiskResult<()> {
+    pub(crate) async fn write_extents(
+        &self,
+        extents: &[ExtentWrite<D>],
+        shares_flush: bool,
+    ) -> DiskResult<()> {
         if extents.is_empty() {
             return Ok(());
         }
@@ -99,7 +112,7 @@ impl<D: Disk> Shard<D> {
         let placed = extents.iter().filter(|e| !e.failed.get());
         let written = placed.map(|e| async move {
             // The file was open at append time, but may have been evicted from the handle cache since.
-            let written = match self.file_of(e).await {
+            let written = match self.open_extent_file(e).await {
                 Ok(Some(file)) => write_chunks(disk, file, e.at, &e.chunks).await.map(drop),
                 Ok(None) => Ok(()),
                 Err(error) => Err(error),
@@ -113,8 +126,8 @@ impl<D: Disk> Shard<D> {
                 result = Err(error);
             }
         }
-        let needs_flush = |e: &Blocks<D>| !(e.failed.get() || shares_flush && e.in_place);
-        let first = |(i, e): &(usize, &Blocks<D>)| {
+        let needs_flush = |e: &ExtentWrite<D>| !(e.failed.get() || shares_flush && e.in_place);
+        let first = |(i, e): &(usize, &ExtentWrite<D>)| {
             needs_flush(e) && !extents[..*i].iter().any(|before| before.slot == e.slot && needs_flush(before))
         };
         let files =
@@ -130,7 +143,7 @@ impl<D: Disk> Shard<D> {
         // A write error is reported only once, possibly to another frame's flush of the same segment.
         let mut state = self.inner.state.borrow_mut();
         for extent in extents.iter().filter(|e| !e.failed.get()) {
-            let suspect = state.partition(extent.slot).filter(|p| p.suspect);
+            let suspect = state.partition(extent.slot).filter(|p| p.flush_failed);
             if let Some(name) = suspect.map(|p| p.segment_file(SegmentFile::Log)) {
                 extent.failed.set(true);
                 result = Err(DiskError::found(DiskOp::Flush, name));
@@ -142,7 +155,10 @@ impl<D: Disk> Shard<D> {
 
 impl<D: Disk> Shard<D> {
     /// Opens the extent's segment file. Returns `None` if the partition was removed.
-    async fn file_of<'a>(&self, extent: &'a Blocks<D>) -> DiskResult<Option<&'a Handle<D>>> {
+    async fn open_extent_file<'a>(
+        &self,
+        extent: &'a ExtentWrite<D>,
+    ) -> DiskResult<Option<&'a SegmentHandle<D>>> {
         if extent.file.get().is_none()
             && let Some(file) = self.open_active(extent.slot).await?
         {
@@ -158,12 +174,12 @@ impl<D: Disk> Shard<D> {
 ///
 /// # Errors
 /// Returns other disk errors. A missing or short segment file yields `Ok(false)`.
-pub(crate) async fn is_placed<D: Disk>(
+pub(crate) async fn recover_extent<D: Disk>(
     disk: &D,
-    place: &BatchPlace,
+    place: &BatchPlacement,
     extent: &ExtentView<'_>,
 ) -> DiskResult<bool> {
-    let middle = match blocks_of(disk, place, extent).await {
+    let middle = match read_extent_blocks(disk, place, extent).await {
         Ok(Some(middle)) => middle,
         Ok(None) => return Ok(false),
         Err(error) if error.fault == DiskFault::Io && error.op == DiskOp::Read => {
@@ -191,9 +207,9 @@ pub(crate) async fn is_placed<D: Disk>(
 ///
 /// # Errors
 /// Returns any disk error other than a missing segment file.
-pub async fn blocks_of<D: Disk>(
+pub async fn read_extent_blocks<D: Disk>(
     disk: &D,
-    place: &BatchPlace,
+    place: &BatchPlacement,
     extent: &ExtentView<'_>,
 ) -> DiskResult<Option<Vec<u8>>> {
     if extent.middle > FRAME_BYTES_MAX {
@@ -208,18 +224,18 @@ pub async fn blocks_of<D: Disk>(
     let mut middle = Vec::with_capacity(extent.middle);
     while middle.len() < extent.middle {
         let bytes = (extent.middle - middle.len()).min(IO_BYTES_MAX);
-        let chunk = read(disk, &file, extent.at + middle.len() as u64, bytes).await?;
+        let chunk = read_with_retries(disk, &file, extent.at + middle.len() as u64, bytes).await?;
         if chunk.is_empty() {
             return Ok(None);
         }
         middle.extend_from_slice(&chunk);
     }
-    Ok(extent.holds(&middle).then_some(middle))
+    Ok(extent.matches_middle(&middle).then_some(middle))
 }
 
 /// Reads with retries, so that a transient I/O error is not treated as corruption.
-async fn read<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: usize) -> DiskResult<D::Chunk> {
-    for _ in 1..READS_MAX {
+async fn read_with_retries<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: usize) -> DiskResult<D::Chunk> {
+    for _ in 1..READ_ATTEMPTS_MAX {
         match disk.read(file, at, bytes).await {
             Err(error) if error.fault == DiskFault::Io => {}
             found => return found,
@@ -228,6 +244,6 @@ async fn read<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: usize) -> DiskR
     disk.read(file, at, bytes).await
 }
 
-fn segment_name(key: PartitionKey, place: &BatchPlace) -> FileName {
+fn segment_name(key: PartitionKey, place: &BatchPlacement) -> FileName {
     FileName::partition_dir(key).join(SegmentFile::Log.name(place.segment))
 }

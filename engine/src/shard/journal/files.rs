@@ -9,7 +9,7 @@ use crate::shard::state::Shard;
 impl<D: Disk> Shard<D> {
     /// Switches to the next free journal file, or returns false if there is none. Relaxed writes in the previous file
     /// need no flush first, because the new header records the flush mark. The next flush covers both files.
-    pub(crate) async fn next_journal(&self) -> DiskResult<bool> {
+    pub(crate) async fn rotate_journal(&self) -> DiskResult<bool> {
         let (file, first, defer_header) = {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
@@ -18,17 +18,19 @@ impl<D: Disk> Shard<D> {
             let Some(file) = state.journal.ring.advance(state.sequence, bytes) else { return Ok(false) };
             let unflushed = last.filter(|last| state.journal.unflushed.bytes > 0 && *last != file);
             // The reused file's old frames are covered by a checkpoint and no longer need a flush.
-            state.journal.behind.retain(|&number| number != file.number);
-            state.journal.behind.extend(unflushed.map(|last| last.number));
+            state.journal.unflushed_files.retain(|&number| number != file.number);
+            state.journal.unflushed_files.extend(unflushed.map(|last| last.number));
             // A file from an earlier run may have a corrupt header, in which case recovery identifies it only by its
             // first frame. Its new header must therefore be flushed before that frame is overwritten.
             let is_known = state.journal.files.contains_key(&file.number);
-            let defer_header =
-                is_known && unflushed.is_some() && !state.flush_is_next() && state.journal.ring.keep_last();
+            let defer_header = is_known
+                && unflushed.is_some()
+                && !state.needs_journal_flush()
+                && state.journal.ring.pin_previous();
             (file, state.sequence, defer_header)
         };
         if defer_header {
-            self.begin_journal_late(file, first).await?;
+            self.begin_journal_deferred(file, first).await?;
         } else {
             self.begin_journal(file, first).await?;
         }
@@ -47,7 +49,7 @@ impl<D: Disk> Shard<D> {
         let name = dir.join(file_name(number));
         let handle = self.inner.disk.open(&name, Open::OrCreate).await?;
         if let Err(error) = self.fill_journal(&handle, &dir, bytes).await {
-            self.is_out_of_space(&error);
+            self.record_if_out_of_space(&error);
             // Remove the partial file, so that repeated attempts on a failing disk do not fill it.
             self.inner.disk.remove(&name).await?;
             return Err(error);
@@ -63,7 +65,7 @@ impl<D: Disk> Shard<D> {
     /// Allocates, zero-fills and flushes a new journal file, and syncs its directory.
     async fn fill_journal(&self, handle: &D::File, dir: &FileName, bytes: u64) -> DiskResult<()> {
         self.inner.disk.allocate(handle, bytes).await?;
-        let mut zeros = self.take_io(IO_BYTES_MAX).await;
+        let mut zeros = self.acquire_io_buffer(IO_BYTES_MAX).await;
         zeros[..IO_BYTES_MAX].fill(0);
         let chunk = self.inner.disk.seal(zeros, IO_BYTES_MAX);
         let mut at = 0;
@@ -76,15 +78,15 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Flushes previous journal files that still hold unflushed relaxed writes.
-    pub(super) async fn flush_behind(&self) -> DiskResult<()> {
+    pub(super) async fn flush_previous_journals(&self) -> DiskResult<()> {
         let previous: Vec<(u32, D::File)> = {
             let state = self.inner.state.borrow();
             let open = |number: &u32| Some((*number, state.journal.files.get(number)?.clone()));
-            state.journal.behind.iter().filter_map(open).collect()
+            state.journal.unflushed_files.iter().filter_map(open).collect()
         };
         for (flushed, file) in previous {
             self.inner.disk.flush(&file).await?;
-            self.inner.state.borrow_mut().journal.behind.retain(|&number| number != flushed);
+            self.inner.state.borrow_mut().journal.unflushed_files.retain(|&number| number != flushed);
         }
         Ok(())
     }
@@ -100,7 +102,7 @@ impl<D: Disk> Shard<D> {
         if let Some(file) = file
             && self.inner.state.borrow().journal.unflushed.bytes > 0
         {
-            self.flush_behind().await?;
+            self.flush_previous_journals().await?;
             self.inner.disk.flush(&file).await?;
             self.inner.state.borrow_mut().stats.flushes += 1;
         }
@@ -128,14 +130,14 @@ impl<D: Disk> Shard<D> {
         if is_requested || limit.is_some_and(|limit| age >= limit) || buggify(Site::FlushRelaxed) {
             state.journal.unflushed.due = true;
             drop(state);
-            self.inner.work.notify();
+            self.inner.commit_wakeup.notify();
         }
     }
 
     /// Waits for a buffer for the shard's own writes. The wait is short because appends leave a reserve in the pool.
-    pub(crate) async fn take_io(&self, bytes: usize) -> D::Buf {
+    pub(crate) async fn acquire_io_buffer(&self, bytes: usize) -> D::Buf {
         loop {
-            let wait = self.inner.room.wait();
+            let wait = self.inner.capacity_freed.wait();
             if let Some(buffer) = self.inner.disk.take(bytes) {
                 return buffer;
             }
@@ -146,7 +148,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
             // Eviction has scheduled segment writes for the batches that it could not free.
-            self.inner.written.notify();
+            self.inner.writer_wakeup.notify();
             wait.await;
         }
     }

@@ -2,26 +2,26 @@
 
 use smallvec::SmallVec;
 
-use super::blocks::Blocks;
+use super::blocks::ExtentWrite;
 use crate::base::Instant;
 use crate::io::{Disk, Slice};
-use crate::journal::{FrameEntry, Shape, Stored};
+use crate::journal::{BatchStorage, BlockSplit, FrameEntry};
 
 /// A frame that is being written, with everything needed to rewrite it to another journal file.
-pub(crate) struct Flight<D: Disk> {
+pub(crate) struct InFlightFrame<D: Disk> {
     pub(crate) sequence: u64,
     pub(crate) chunks: SmallVec<[D::Chunk; 8]>,
-    pub(crate) blocks: SmallVec<[Blocks<D>; 2]>,
+    pub(crate) extents: SmallVec<[ExtentWrite<D>; 2]>,
     pub(crate) entries: Vec<FrameEntry>,
-    pub(crate) sealed: Instant,
+    pub(crate) sealed_at: Instant,
     /// The frame's size on disk.
     pub(crate) bytes: u64,
 }
 
-impl<D: Disk> Flight<D> {
+impl<D: Disk> InFlightFrame<D> {
     /// The segment files that this frame's extents overwrote in place. The frame's flush must cover them.
     pub(super) fn overwritten(&self) -> SmallVec<[D::File; 8]> {
-        self.blocks.iter().filter_map(Blocks::overwritten).collect()
+        self.extents.iter().filter_map(ExtentWrite::overwritten).collect()
     }
 }
 
@@ -29,13 +29,13 @@ impl<D: Disk> Flight<D> {
 pub(crate) fn batch_slices<D: Disk>(
     entry: &FrameEntry,
     chunks: &[D::Chunk],
-    blocks: &[Blocks<D>],
+    blocks: &[ExtentWrite<D>],
 ) -> SmallVec<[Slice<D::Chunk>; 2]> {
     let (start, bytes) = (entry.start as usize, entry.bytes as usize);
     match entry.stored {
-        Stored::Frame => slices_of(chunks, start, bytes),
-        Stored::Extent(index) => {
-            let shape = Shape::of(entry.position, bytes);
+        BatchStorage::Frame => slices_of(chunks, start, bytes),
+        BatchStorage::Extent(index) => {
+            let shape = BlockSplit::of(entry.position, bytes);
             let mut slices = slices_of(chunks, start, shape.head);
             slices.extend(middle_slices(entry, &blocks[index as usize]));
             slices.extend(slices_of(chunks, start + shape.head, shape.tail));
@@ -47,9 +47,13 @@ pub(crate) fn batch_slices<D: Disk>(
 /// The whole blocks of one batch of an extent.
 pub(super) fn middle_slices<D: Disk>(
     entry: &FrameEntry,
-    blocks: &Blocks<D>,
+    blocks: &ExtentWrite<D>,
 ) -> SmallVec<[Slice<D::Chunk>; 2]> {
-    slices_of(&blocks.chunks, blocks.start_of(entry), Shape::of(entry.position, entry.bytes as usize).middle)
+    slices_of(
+        &blocks.chunks,
+        blocks.start_of(entry),
+        BlockSplit::of(entry.position, entry.bytes as usize).middle,
+    )
 }
 
 /// Returns the byte range `start..start + bytes` of the concatenated `chunks`, without copying.

@@ -18,7 +18,7 @@ use std::cell::Cell;
 
 use zerocopy::IntoBytes;
 
-use super::state::Header;
+use super::state::HeaderState;
 use crate::io::{BLOCK, Disk, DiskResult, FileName, Open};
 use crate::journal::{FileHeader, JournalFile, file_name, next_incarnation};
 use crate::shard::health::offline_state::OfflineCause;
@@ -29,25 +29,25 @@ impl<D: Disk> Shard<D> {
     pub(super) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
         let (handle, block) = self.new_header(file, first).await?;
         self.inner.disk.write_durably(&handle, 0, block).await?;
-        self.note_begun();
+        self.on_journal_started();
         Ok(handle)
     }
 
     /// Like [`Shard::begin_journal`], but leaves the header's flush to a background task.
-    pub(super) async fn begin_journal_late(&self, file: JournalFile, first: u64) -> DiskResult<()> {
+    pub(super) async fn begin_journal_deferred(&self, file: JournalFile, first: u64) -> DiskResult<()> {
         let (handle, block) = self.new_header(file, first).await?;
         self.inner.disk.write_cached(&handle, 0, block.clone()).await?;
-        self.inner.state.borrow_mut().journal.header = Header::Late(handle, block);
+        self.inner.state.borrow_mut().journal.header = HeaderState::Deferred(handle, block);
         self.inner.placed.notify();
-        self.note_begun();
+        self.on_journal_started();
         Ok(())
     }
 
     /// Flushes deferred headers until the commit workers have `ended`.
-    pub(super) async fn run_headers(&self, ended: &Cell<bool>) {
+    pub(super) async fn run_header_flusher(&self, ended: &Cell<bool>) {
         loop {
             let wait = self.inner.placed.wait();
-            let deferred = self.inner.state.borrow().journal.late_header();
+            let deferred = self.inner.state.borrow().journal.deferred_header();
             let Some((incarnation, file, block)) = deferred else {
                 if ended.get() {
                     return;
@@ -56,7 +56,7 @@ impl<D: Disk> Shard<D> {
                 continue;
             };
             let written = self.inner.disk.write_durably(&file, 0, block).await;
-            self.inner.state.borrow_mut().journal.settle_header(incarnation, written);
+            self.inner.state.borrow_mut().journal.complete_header_flush(incarnation, written);
             self.inner.files.notify();
         }
     }
@@ -65,25 +65,25 @@ impl<D: Disk> Shard<D> {
         let header = {
             let journal = &mut self.inner.state.borrow_mut().journal;
             journal.incarnation = next_incarnation(journal.incarnation, self.inner.core.0);
-            journal.header = Header::Durable;
+            journal.header = HeaderState::Durable;
             journal.starved = false;
-            journal.takes_states = journal.last_state >= first;
+            journal.allows_state_entries = journal.last_state >= first;
             let flushed = journal.flush_mark.min(first - 1);
             let header = FileHeader::new(self.inner.core.0, journal.incarnation, first, flushed);
-            if journal.takes_states { header.with_states() } else { header }
+            if journal.allows_state_entries { header.with_states() } else { header }
         };
         let handle = self.journal_handle(file).await?;
-        let mut block = self.take_io(BLOCK).await;
+        let mut block = self.acquire_io_buffer(BLOCK).await;
         block[..BLOCK].fill(0);
         block[..header.as_bytes().len()].copy_from_slice(header.as_bytes());
         Ok((handle, self.inner.disk.seal(block, BLOCK)))
     }
 
-    fn note_begun(&self) {
+    fn on_journal_started(&self) {
         // The shard no longer needs a checkpoint to free a file. Clear that cause here, as none may become due.
-        self.cause_over(OfflineCause::Checkpoint);
+        self.clear_offline_cause(OfflineCause::Checkpoint);
         // The journal may now be half full, in which case another file must be preallocated.
-        self.inner.written.notify();
+        self.inner.writer_wakeup.notify();
     }
 
     async fn journal_handle(&self, file: JournalFile) -> DiskResult<D::File> {

@@ -15,13 +15,13 @@
 //! | `frame_times` | commit timestamps of recent frames |
 
 pub(super) mod blocks;
+pub(super) mod capacity;
 pub(super) mod commit;
 pub(super) mod extents;
 pub(super) mod files;
 pub(super) mod flight;
 pub(super) mod frame_times;
 pub(super) mod header;
+pub(super) mod high_watermarks;
 pub(super) mod relocate;
-pub(super) mod room;
-pub(super) mod shown;
 pub(super) mod state;

@@ -16,21 +16,21 @@
 
 use std::time::Duration;
 
-use super::flight::{Flight, middle_slices};
+use super::flight::{InFlightFrame, middle_slices};
 use super::frame_times::FrameTimes;
 use crate::base::Instant;
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
-use crate::journal::{FILE_HEADER_BYTES, Stored, file_name, reframe};
+use crate::journal::{BatchStorage, FILE_HEADER_BYTES, file_name, reframe};
 use crate::shard::health::offline_state::OfflineCause;
 use crate::shard::state::Shard;
 
 /// The interval between attempts to find a writable journal file.
-const MOVE_AGAIN: Duration = Duration::from_secs(1);
+const RELOCATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<D: Disk> Shard<D> {
     /// Marks the active journal file as failed, so that no further frame is acknowledged on it.
-    pub(crate) fn break_journal(&self, error: &DiskError) {
-        if !self.inner.broken.replace(true) && !self.has_lost_directory() {
+    pub(crate) fn mark_journal_failed(&self, error: &DiskError) {
+        if !self.inner.journal_failed.replace(true) && !self.has_lost_directory() {
             tracing::error!(
                 core = self.inner.core.0,
                 %error,
@@ -42,38 +42,38 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Sets an in-flight frame aside for rewriting. The worker that parks the last frame performs the failover.
-    pub(crate) async fn park(&self, flight: Flight<D>) {
+    pub(crate) async fn park(&self, flight: InFlightFrame<D>) {
         self.inner.state.borrow_mut().journal.parked.push(flight);
         self.inner.committed.notify();
-        self.move_if_parked().await;
+        self.relocate_if_all_parked().await;
     }
 
     /// Fails over to another journal file if all frames in flight are parked.
-    pub(crate) async fn move_if_parked(&self) {
+    pub(crate) async fn relocate_if_all_parked(&self) {
         let all_parked = {
             let state = self.inner.state.borrow();
             state.journal.parked.len() as u64 == state.sequence - 1 - self.inner.durable.get()
         };
         if all_parked && !self.has_lost_directory() {
-            self.move_journal().await;
+            self.relocate_journal().await;
         }
     }
 
-    async fn move_journal(&self) {
+    async fn relocate_journal(&self) {
         let inner = &self.inner;
-        let failed_file = { inner.state.borrow_mut().journal.ring.set_aside() };
+        let failed_file = { inner.state.borrow_mut().journal.ring.fail_active() };
         let mut tries = 0_u64;
-        while let Err(error) = self.move_once().await {
+        while let Err(error) = self.try_relocate_journal().await {
             tries += 1;
             self.go_offline(OfflineCause::Journal, &error);
             // Never reuse a file after a timeout: the write may still complete and overwrite newer data.
             if error.fault == DiskFault::Timeout {
-                inner.state.borrow_mut().journal.ring.abandon();
+                inner.state.borrow_mut().journal.ring.discard_active();
                 self.remove_failed_journals().await;
             } else {
-                inner.state.borrow_mut().journal.ring.give_back();
+                inner.state.borrow_mut().journal.ring.free_active();
             }
-            let retry_at = inner.now.get().mono.after(MOVE_AGAIN);
+            let retry_at = inner.now.get().mono.after(RELOCATE_RETRY_INTERVAL);
             loop {
                 let ticked = inner.ticked.wait();
                 if inner.closing.get() {
@@ -85,22 +85,22 @@ impl<D: Disk> Shard<D> {
                 ticked.await;
             }
         }
-        inner.broken.set(false);
-        self.cause_over(OfflineCause::Journal);
+        inner.journal_failed.set(false);
+        self.clear_offline_cause(OfflineCause::Journal);
         let file = inner.state.borrow().journal.ring.active().map(|file| file.number);
         tracing::warn!(core = inner.core.0, left = ?failed_file, file, tries, "journal writes resumed in another file");
         inner.committed.notify();
-        inner.work.notify();
+        inner.commit_wakeup.notify();
         inner.files.notify();
-        inner.room.notify();
+        inner.capacity_freed.notify();
         // Wake the checkpointer so that the failed file can be deleted.
-        inner.written.notify();
+        inner.writer_wakeup.notify();
     }
 
-    async fn move_once(&self) -> DiskResult<()> {
+    async fn try_relocate_journal(&self) -> DiskResult<()> {
         let inner = &self.inner;
         // Extents that reach their segments do not have to be copied into the journal.
-        self.extents_again().await;
+        self.rewrite_parked_extents().await;
         let first = inner.durable.get() + 1;
         let bytes = {
             let mut state = inner.state.borrow_mut();
@@ -120,7 +120,7 @@ impl<D: Disk> Shard<D> {
             (frames, FILE_HEADER_BYTES)
         };
         for (sequence, frame) in &frames {
-            let placed = inner.state.borrow_mut().journal.ring.place(*sequence, frame.len());
+            let placed = inner.state.borrow_mut().journal.ring.reserve(*sequence, frame.len());
             assert!(
                 placed.is_some_and(|(_, position)| position == at),
                 "the new journal file must fit all parked frames"
@@ -141,11 +141,11 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Rewrites the parked frames' extents that have not failed yet. Batches of failed extents are journaled in full.
-    async fn extents_again(&self) {
+    async fn rewrite_parked_extents(&self) {
         // No other task accesses the parked frames during failover.
         let parked = std::mem::take(&mut self.inner.state.borrow_mut().journal.parked);
         for flight in &parked {
-            if let Err(error) = self.write_extents(&flight.blocks, false).await {
+            if let Err(error) = self.write_extents(&flight.extents, false).await {
                 tracing::error!(%error, "failed to write a batch directly to its segment; writing it to the journal instead");
             }
         }
@@ -168,7 +168,7 @@ impl<D: Disk> Shard<D> {
 
     /// Deletes failed journal files whose frames are no longer needed.
     pub(crate) async fn remove_failed_journals(&self) {
-        let obsolete = self.inner.state.borrow_mut().journal.ring.take_gone();
+        let obsolete = self.inner.state.borrow_mut().journal.ring.take_deletable();
         for file in obsolete {
             self.inner.state.borrow_mut().journal.files.remove(&file.number);
             let name = FileName::core_dir(self.inner.core).join(file_name(file.number));
@@ -179,14 +179,14 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-impl<D: Disk> Flight<D> {
+impl<D: Disk> InFlightFrame<D> {
     /// Re-encodes the frame for another journal file, with the data of failed extents inlined.
     fn reframed(&self, incarnation: u64, flush_mark: u64) -> Vec<u8> {
         let mut frame = Vec::with_capacity(self.bytes as usize);
         self.chunks.iter().for_each(|chunk| frame.extend_from_slice(chunk));
         let extents = self.entries.iter().filter_map(|entry| match entry.stored {
-            Stored::Extent(index) => Some((entry, &self.blocks[index as usize])),
-            Stored::Frame => None,
+            BatchStorage::Extent(index) => Some((entry, &self.extents[index as usize])),
+            BatchStorage::Frame => None,
         });
         let extents: Vec<_> = extents.collect();
         reframe(&frame, incarnation, flush_mark.min(self.sequence - 1), |i| {
@@ -200,7 +200,7 @@ impl<D: Disk> Flight<D> {
     pub(crate) fn times(&self, written: Instant, durable: Instant, flushed: bool) -> FrameTimes {
         FrameTimes {
             ticket: self.sequence,
-            sealed: self.sealed,
+            sealed: self.sealed_at,
             written,
             durable,
             bytes: self.bytes,

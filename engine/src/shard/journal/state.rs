@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::base::{Instant, Now};
 use crate::io::{Disk, DiskError, DiskResult};
-use crate::journal::{FrameEntry, JournalFile, LogEnd, Ring, ShownTo};
-use crate::shard::journal::flight::Flight;
+use crate::journal::{FrameEntry, HighWatermarkEntry, JournalFile, JournalRing, LogEnd};
+use crate::shard::journal::flight::InFlightFrame;
 use crate::shard::journal::frame_times::{FRAMES_KEPT, FrameTimes, RecentFrames};
 use rustc_hash::FxHashMap;
 
@@ -30,32 +30,32 @@ const CACHED_AFTER: Duration = Duration::from_secs(10);
 const SHORT_FRAME_BYTES: u64 = 64 * 1024;
 
 /// The cost of flushing one more file, in equivalent bytes written: 0.11 ms for a file that has grown, at 600 MB/s.
-const FLUSH_BYTES: u64 = 64 * 1024;
+const FLUSH_COST_BYTES: u64 = 64 * 1024;
 
 /// The maximum number of files to flush individually. Segment writes wait for a flush once too many files are
 /// unflushed, and producers wait for segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s,
 /// and for seconds on a busy disk.
-const FLUSHES_MAX: usize = 256;
+const INDIVIDUAL_FLUSHES_MAX: usize = 256;
 
 /// The durability of the active journal file's header.
-pub(super) enum Header<D: Disk> {
+pub(super) enum HeaderState<D: Disk> {
     /// The header is durable, or will be before any frame is placed in the file.
     Durable,
     /// The header block has been written to this file but not yet flushed.
-    Late(D::File, D::Chunk),
+    Deferred(D::File, D::Chunk),
     /// The deferred flush failed, so the next frame must go to another file.
     Failed(DiskError),
 }
 
 /// Tracks the high watermarks that have yet to be journaled.
 #[derive(Default)]
-pub(crate) struct ShownState {
+pub(crate) struct PendingHighWatermarks {
     /// The slots of partitions whose high watermark may have advanced, without duplicates.
     pub(crate) slots: Vec<u32>,
     /// When high watermarks were last journaled.
     pub(super) last: Instant,
     /// A scratch buffer, kept to avoid allocations.
-    pub(super) list: Vec<ShownTo>,
+    pub(super) list: Vec<HighWatermarkEntry>,
 }
 
 /// The in-memory state of a core's journal, other than the open frame.
@@ -67,15 +67,15 @@ pub(crate) struct JournalState<D: Disk> {
     /// Frames up to this one must be flushed even if they hold only relaxed records.
     pub(super) flush_requested: u64,
     /// The numbers of previous journal files with unflushed relaxed writes. The next flush must include them.
-    pub(super) behind: Vec<u32>,
+    pub(super) unflushed_files: Vec<u32>,
     /// When a frame was last flushed.
     pub(super) flushed_at: Option<Instant>,
     /// When a segment flush last had too many files to flush individually. This is a time rather than a flag, because
     /// one later flush with few files does not show that the load has changed.
     synced_all_at: Option<Instant>,
     pub(super) incarnation: u64,
-    pub(super) header: Header<D>,
-    pub(super) ring: Ring,
+    pub(super) header: HeaderState<D>,
+    pub(super) ring: JournalRing,
     /// The number of extent entries since the last checkpoint began.
     pub(crate) extents: u32,
     pub(super) files: FxHashMap<u32, D::File>,
@@ -83,7 +83,7 @@ pub(crate) struct JournalState<D: Disk> {
     /// The last frame with a partition state entry. Such a frame needs a file whose header allows state entries.
     pub(super) last_state: u64,
     /// The active file's header allows state entries.
-    pub(super) takes_states: bool,
+    pub(super) allows_state_entries: bool,
     /// The open frame is waiting for a free journal file.
     pub(super) starved: bool,
     /// When the open frame began waiting for a file position. This detects a disk that hangs with no frame in flight.
@@ -93,9 +93,9 @@ pub(crate) struct JournalState<D: Disk> {
     pub(super) last_sealed: Vec<u32>,
     /// A scratch buffer, kept to avoid allocations.
     pub(super) ends: Vec<LogEnd>,
-    pub(crate) shown: ShownState,
+    pub(crate) high_watermarks: PendingHighWatermarks,
     /// Frames that were in flight when the journal file failed.
-    pub(super) parked: Vec<Flight<D>>,
+    pub(super) parked: Vec<InFlightFrame<D>>,
     pub(super) recent: RecentFrames,
     /// When each frame in flight was sealed, oldest first.
     pub(super) sealed: VecDeque<Instant>,
@@ -107,23 +107,23 @@ impl<D: Disk> JournalState<D> {
             flush_mark: next_sequence - 1,
             unflushed: Unflushed::default(),
             flush_requested: 0,
-            behind: Vec::new(),
+            unflushed_files: Vec::new(),
             flushed_at: None,
             synced_all_at: None,
             incarnation,
-            header: Header::Durable,
-            ring: Ring::new(),
+            header: HeaderState::Durable,
+            ring: JournalRing::new(),
             extents: 0,
             files: FxHashMap::default(),
             next_file: 0,
             last_state: 0,
-            takes_states: false,
+            allows_state_entries: false,
             starved: false,
             placing_since: None,
             spare_entries: Vec::new(),
             last_sealed: Vec::new(),
             ends: Vec::new(),
-            shown: ShownState::default(),
+            high_watermarks: PendingHighWatermarks::default(),
             parked: Vec::new(),
             recent: RecentFrames::default(),
             sealed: VecDeque::new(),
@@ -141,30 +141,30 @@ impl<D: Disk> JournalState<D> {
     ///
     /// # Errors
     /// Returns the error of a failed deferred header flush.
-    pub(super) fn has_header(&self) -> DiskResult<bool> {
+    pub(super) fn is_header_durable(&self) -> DiskResult<bool> {
         match &self.header {
-            Header::Durable => Ok(true),
-            Header::Late(..) => Ok(false),
-            Header::Failed(error) => Err(error.clone()),
+            HeaderState::Durable => Ok(true),
+            HeaderState::Deferred(..) => Ok(false),
+            HeaderState::Failed(error) => Err(error.clone()),
         }
     }
 
     /// The incarnation, file and block of the header that awaits a deferred flush, if any.
-    pub(super) fn late_header(&self) -> Option<(u64, D::File, D::Chunk)> {
-        let Header::Late(file, block) = &self.header else { return None };
+    pub(super) fn deferred_header(&self) -> Option<(u64, D::File, D::Chunk)> {
+        let HeaderState::Deferred(file, block) = &self.header else { return None };
         Some((self.incarnation, file.clone(), block.clone()))
     }
 
     /// Records the result of a deferred header flush. It is ignored if the journal has since failed over to another
     /// file.
-    pub(super) fn settle_header(&mut self, incarnation: u64, flushed: DiskResult<()>) {
+    pub(super) fn complete_header_flush(&mut self, incarnation: u64, flushed: DiskResult<()>) {
         if incarnation != self.incarnation {
             return;
         }
         if flushed.is_ok() {
-            self.ring.keep_none();
+            self.ring.unpin();
         }
-        self.header = flushed.map_or_else(Header::Failed, |()| Header::Durable);
+        self.header = flushed.map_or_else(HeaderState::Failed, |()| HeaderState::Durable);
     }
 
     /// Decides whether to flush `flushes` files and directories individually instead of syncing the file system. A sync
@@ -172,7 +172,7 @@ impl<D: Disk> JournalState<D> {
     /// checkpoint without ever reaching the disk.
     pub(crate) fn plan_flush(&mut self, flushes: usize, now: Instant) -> bool {
         let unflushed = self.unflushed.bytes.min(self.ring.bytes_used());
-        let individually = flushes <= FLUSHES_MAX && unflushed > flushes as u64 * FLUSH_BYTES;
+        let individually = flushes <= INDIVIDUAL_FLUSHES_MAX && unflushed > flushes as u64 * FLUSH_COST_BYTES;
         if !individually && unflushed > 0 {
             self.synced_all_at = Some(now);
         }
@@ -205,7 +205,7 @@ impl<D: Disk> JournalState<D> {
     }
 
     /// Records the number of an existing journal file, so that new files get higher numbers.
-    pub(crate) fn note_number(&mut self, number: u32) {
+    pub(crate) fn reserve_file_number(&mut self, number: u32) {
         self.next_file = self.next_file.max(number + 1);
     }
 
@@ -222,13 +222,13 @@ impl<D: Disk> JournalState<D> {
     }
 
     /// Records the journal position at the start of a checkpoint.
-    pub(crate) fn mark(&mut self) {
-        self.ring.mark();
+    pub(crate) fn begin_checkpoint(&mut self) {
+        self.ring.mark_checkpoint_start();
         self.extents = 0;
     }
 
     /// Frees the files whose frames are all covered by a checkpoint up to sequence `included`.
-    pub(crate) fn cover(&mut self, included: u64) {
+    pub(crate) fn release_checkpointed(&mut self, included: u64) {
         self.ring.trim(included);
         self.starved = false;
     }

@@ -21,7 +21,7 @@ use crate::shard::state::Shard;
 
 /// The part of a segment's transaction index that is on disk.
 #[derive(PartialEq, Eq, Debug)]
-struct OnDisk {
+struct StoredTxnIndex {
     base: Offset,
     /// The segment's end offset (exclusive), or `None` for the active segment.
     end: Option<Offset>,
@@ -29,19 +29,19 @@ struct OnDisk {
 }
 
 /// Releases a partition to retention and compaction, even if the fetch that holds it is cancelled.
-struct TendGuard<'a, D: Disk> {
+struct MaintenanceGuard<'a, D: Disk> {
     shard: &'a Shard<D>,
     slot: u32,
 }
 
-impl<D: Disk> Drop for TendGuard<'_, D> {
+impl<D: Disk> Drop for MaintenanceGuard<'_, D> {
     fn drop(&mut self) {
-        self.shard.stop_tending(self.slot);
+        self.shard.unlock_closed_segments(self.slot);
     }
 }
 
 /// Collects the aborted transactions that overlap `from..end`. Entries must be visited in marker order.
-struct Found {
+struct AbortedTxnCollector {
     from: Offset,
     end: Offset,
     /// All markers below this offset have been visited.
@@ -49,9 +49,9 @@ struct Found {
     transactions: Vec<AbortedTxn>,
 }
 
-impl Found {
-    fn new(from: Offset, end: Offset) -> Found {
-        Found { from, end, next: from, transactions: Vec::new() }
+impl AbortedTxnCollector {
+    fn new(from: Offset, end: Offset) -> AbortedTxnCollector {
+        AbortedTxnCollector { from, end, next: from, transactions: Vec::new() }
     }
 
     /// Collects the transaction if it overlaps the range. Returns false once no later transaction can overlap it.
@@ -70,16 +70,16 @@ impl Found {
 
 impl<D: Disk> Partition<D> {
     /// Whether the producer state in memory includes every transaction with an abort marker at or after `from`.
-    pub(super) fn knows_aborted(&self, from: Offset) -> bool {
-        from >= self.producers.ends_known_from() || self.has_none_written()
+    pub(super) fn has_aborted_txns_in_memory(&self, from: Offset) -> bool {
+        from >= self.producers.ends_known_from() || self.has_empty_txn_indexes()
     }
 
     /// Whether the transaction indexes of all segments are empty.
-    fn has_none_written(&self) -> bool {
+    fn has_empty_txn_indexes(&self) -> bool {
         self.aborted.is_empty() && self.segment.index.aborted.is_empty()
     }
 
-    fn aborted_in_memory(&self, found: &mut Found) {
+    fn collect_aborted_from_memory(&self, found: &mut AbortedTxnCollector) {
         let from = found.next.max(self.producers.ends_known_from());
         let _ = self.producers.aborted_from(from).all(|transaction| found.visit(transaction));
     }
@@ -87,20 +87,20 @@ impl<D: Disk> Partition<D> {
 
 impl<D: Disk> Shard<D> {
     /// Returns the aborted transactions that overlap `from..end` in marker order, or `None` if that needs a disk read.
-    pub(crate) fn aborted_now(
+    pub(crate) fn aborted_txns_in_memory(
         &self,
         key: PartitionKey,
         from: Offset,
         end: Offset,
     ) -> Option<Vec<AbortedTxn>> {
         let state = self.inner.state.borrow();
-        let mut found = Found::new(from, end);
+        let mut found = AbortedTxnCollector::new(from, end);
         if let Some(partition) = state.by_key(key).filter(|partition| partition.producers.has_transactions())
         {
-            if !partition.knows_aborted(from) {
+            if !partition.has_aborted_txns_in_memory(from) {
                 return None;
             }
-            partition.aborted_in_memory(&mut found);
+            partition.collect_aborted_from_memory(&mut found);
         }
         Some(found.transactions)
     }
@@ -110,19 +110,20 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub(crate) async fn aborted(
+    pub(crate) async fn read_aborted_txns(
         &self,
         key: PartitionKey,
         from: Offset,
         end: Offset,
     ) -> Result<Vec<AbortedTxn>, FetchError> {
-        if let Some(known) = self.aborted_now(key, from, end) {
+        if let Some(known) = self.aborted_txns_in_memory(key, from, end) {
             return Ok(known);
         }
-        let (mut found, mut seen) = (Found::new(from, end), None);
-        while let Some(part) = self.next_on_disk(key, found.next)?.filter(|part| seen.as_ref() != Some(part))
+        let (mut found, mut seen) = (AbortedTxnCollector::new(from, end), None);
+        while let Some(part) =
+            self.next_stored_txn_index(key, found.next)?.filter(|part| seen.as_ref() != Some(part))
         {
-            if !self.visit_index(key, &part, &mut found).await? {
+            if !self.scan_txn_index(key, &part, &mut found).await? {
                 return Ok(found.transactions);
             }
             found.next = found.next.max(part.end.unwrap_or(found.next));
@@ -132,36 +133,40 @@ impl<D: Disk> Shard<D> {
         let known_from = partition.producers.ends_known_from();
         let mut held = partition.segment.index.aborted.held().filter(|held| held.last < known_from);
         if held.all(|transaction| found.visit(transaction)) {
-            partition.aborted_in_memory(&mut found);
+            partition.collect_aborted_from_memory(&mut found);
         }
         Ok(found.transactions)
     }
 
     /// Returns the first index on disk that may have markers at or after `next` which are not in memory.
-    fn next_on_disk(&self, key: PartitionKey, next: Offset) -> Result<Option<OnDisk>, FetchError> {
+    fn next_stored_txn_index(
+        &self,
+        key: PartitionKey,
+        next: Offset,
+    ) -> Result<Option<StoredTxnIndex>, FetchError> {
         let partition = self.hosted(key)?;
         let known_from = partition.producers.ends_known_from();
         let first = partition.written.find(next).map_or(next, |segment| segment.base);
         let closed = partition.aborted.range(first, known_from).next();
         let closed = closed.map(|(base, index)| {
             let end = Some(partition.written.end_of(base));
-            OnDisk { base, end, index: index.clone() }
+            StoredTxnIndex { base, end, index: index.clone() }
         });
         let index = &partition.segment.index;
-        let active = OnDisk { base: index.base(), end: None, index: index.aborted.on_disk() };
+        let active = StoredTxnIndex { base: index.base(), end: None, index: index.aborted.on_disk() };
         let is_wanted = active.index.entries > 0 && active.base < known_from;
         Ok(closed.or(is_wanted.then_some(active)))
     }
 
     /// Scans a transaction index from its first relevant entry. Returns false if later indexes need not be scanned.
-    async fn visit_index(
+    async fn scan_txn_index(
         &self,
         key: PartitionKey,
-        part: &OnDisk,
-        found: &mut Found,
+        part: &StoredTxnIndex,
+        found: &mut AbortedTxnCollector,
     ) -> Result<bool, FetchError> {
         let before = (found.transactions.len(), found.next);
-        match self.visit_file(key, part, found).await {
+        match self.scan_txn_index_file(key, part, found).await {
             Err(error) if error.fault == DiskFault::Timeout => Err(error.into()),
             Err(error) => {
                 tracing::warn!(partition = %key, %error, "transaction index is corrupt or unreadable; scanning its segment instead");
@@ -169,7 +174,7 @@ impl<D: Disk> Shard<D> {
                 found.next = before.1;
                 let end = part.end.unwrap_or(self.hosted(key)?.written.end());
                 let producers = self.producers_at(key, part.base, end).await?;
-                self.restore_index(key, part, &producers).await;
+                self.restore_txn_index(key, part, &producers).await;
                 Ok(producers.aborted_from(found.next).all(|transaction| found.visit(transaction)))
             }
             visited => Ok(visited?),
@@ -178,7 +183,7 @@ impl<D: Disk> Shard<D> {
 
     /// Rewrites the `.txnindex` of a closed segment, so that later fetches need not read the whole segment again. The
     /// checksums in the checkpoint decide whether the reconstructed entries are the original ones.
-    async fn restore_index(&self, key: PartitionKey, part: &OnDisk, producers: &ProducerTable) {
+    async fn restore_txn_index(&self, key: PartitionKey, part: &StoredTxnIndex, producers: &ProducerTable) {
         let mut bytes = Vec::new();
         producers.aborted_from(part.base).for_each(|transaction| transaction.write(&mut bytes));
         let mut groups = bytes.chunks(AbortedTxn::GROUP_BYTES).enumerate();
@@ -187,29 +192,29 @@ impl<D: Disk> Shard<D> {
             && groups.all(|(group, entries)| part.index.sums.holds(group, entries));
         let is_current = self.hosted(key).is_ok_and(|partition| {
             partition.aborted.of(part.base) == Some(&part.index)
-                && part.end > Some(partition.ends.log_start())
+                && part.end > Some(partition.offsets.log_start())
         });
         if !is_original || !is_current || self.inner.settings.read_only {
             return;
         }
-        let Some(slot) = self.tend(key) else { return };
-        let _guard = TendGuard { shard: self, slot };
+        let Some(slot) = self.try_lock_closed_segments(key) else { return };
+        let _guard = MaintenanceGuard { shard: self, slot };
         let file = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));
         match self.inner.disk.replace(&file, bytes).await {
             Ok(()) => tracing::info!(%file, "restored a transaction index from its segment"),
             Err(error) => tracing::warn!(%file, %error, "failed to restore a transaction index"),
         }
-        self.inner.state.borrow_mut().forget_read(key);
+        self.inner.state.borrow_mut().invalidate_read_caches(key);
     }
 
-    async fn visit_file(
+    async fn scan_txn_index_file(
         &self,
         key: PartitionKey,
-        part: &OnDisk,
-        found: &mut Found,
+        part: &StoredTxnIndex,
+        found: &mut AbortedTxnCollector,
     ) -> Result<bool, DiskError> {
         let revision = self.inner.state.borrow().by_key(key).map_or(0, |partition| partition.revision);
-        let file = self.handle(key, revision, part.base, SegmentFile::TxnIndex).await?;
+        let file = self.read_handle(key, revision, part.base, SegmentFile::TxnIndex).await?;
         let corrupt_index = || {
             let name = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));
             DiskError::found(DiskOp::Read, name)

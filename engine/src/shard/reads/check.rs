@@ -19,7 +19,7 @@ const STEP_BYTES: usize = 128 * 1024;
 impl<D: Disk> Shard<D> {
     /// Verifies `bytes` of complete batches that begin at file position `start` and offset `next`. Returns the valid
     /// prefix.
-    pub(super) async fn check_run(
+    pub(super) async fn verify_read_batches(
         &self,
         slices: &[Slice<D::Chunk>],
         source: &SegmentSource<D>,
@@ -34,8 +34,13 @@ impl<D: Disk> Shard<D> {
             let (next, gaps, epochs) = (checked.next, partition.gaps, &partition.epochs);
             let expectation = Expectation { next, below: source.end_offset, gaps, epochs };
             let (at, left) = (start + checked.bytes as u64, bytes - checked.bytes);
-            let more =
-                intact::check(&behind(slices, checked.bytes), at, source.end, step.min(left), expectation);
+            let more = intact::check(
+                &skip_bytes(slices, checked.bytes),
+                at,
+                source.end,
+                step.min(left),
+                expectation,
+            );
             checked = Checked { bytes: checked.bytes + more.bytes, ..more };
             if step >= left || more.stop != Stop::End {
                 return Ok(checked);
@@ -48,7 +53,10 @@ impl<D: Disk> Shard<D> {
 }
 
 /// Returns the slices without their first `bytes` bytes.
-fn behind<C: std::ops::Deref<Target = [u8]>>(slices: &[Slice<C>], mut bytes: usize) -> SmallVec<[&[u8]; 8]> {
+fn skip_bytes<C: std::ops::Deref<Target = [u8]>>(
+    slices: &[Slice<C>],
+    mut bytes: usize,
+) -> SmallVec<[&[u8]; 8]> {
     let mut rest = SmallVec::new();
     for slice in slices {
         let skipped = bytes.min(slice.len());

@@ -11,7 +11,7 @@ use crate::partition::hosted::Partition;
 
 /// The offsets that limit reads of a partition, and its leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Bounds {
+pub struct LogBounds {
     /// The log start offset.
     pub log_start: Offset,
     /// The high watermark. Consumers can read only offsets below it.
@@ -35,27 +35,27 @@ pub enum Isolation {
 impl Isolation {
     /// Converts a request's `isolation_level` field, in which 1 means `read_committed`.
     #[must_use]
-    pub fn of(level: i8) -> Isolation {
+    pub fn from_level(level: i8) -> Isolation {
         if level == 1 { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
 }
 
 /// The kind of reader, which determines how far it may read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Reader {
+pub(crate) enum ReaderKind {
     /// A consumer reads up to the high watermark or the last stable offset, depending on its isolation level.
     Consumer(Isolation),
     /// A replica on another broker reads durable records below the given offset.
     Replica(Offset),
 }
 
-impl Bounds {
+impl LogBounds {
     /// Returns the current bounds for `reader`. For a replica, the durable end offset replaces the high watermark.
-    pub(super) fn for_reader<D: Disk>(partition: &Partition<D>, reader: Reader) -> Bounds {
-        let bounds = Bounds::of(partition);
+    pub(super) fn for_reader<D: Disk>(partition: &Partition<D>, reader: ReaderKind) -> LogBounds {
+        let bounds = LogBounds::of(partition);
         match reader {
-            Reader::Consumer(_) if !planted(Bug::ReadUncommitted) => bounds,
-            _ => Bounds { high_watermark: partition.ends.durable(), ..bounds },
+            ReaderKind::Consumer(_) if !planted(Bug::ReadUncommitted) => bounds,
+            _ => LogBounds { high_watermark: partition.offsets.durable(), ..bounds },
         }
     }
 
@@ -69,30 +69,30 @@ impl Bounds {
     }
 
     /// Returns the partition's current bounds.
-    pub(crate) fn of<D: Disk>(partition: &Partition<D>) -> Bounds {
-        Bounds {
-            log_start: partition.ends.log_start(),
-            high_watermark: partition.ends.high_watermark(),
-            last_stable: partition.ends.last_stable(),
+    pub(crate) fn of<D: Disk>(partition: &Partition<D>) -> LogBounds {
+        LogBounds {
+            log_start: partition.offsets.log_start(),
+            high_watermark: partition.offsets.high_watermark(),
+            last_stable: partition.offsets.last_stable(),
             leader_epoch: partition.leader_epoch,
         }
     }
 }
 
-impl Reader {
+impl ReaderKind {
     /// Returns this reader's end offset (exclusive). `bounds` must come from [`LogBounds::for_reader`].
-    pub(super) fn end(self, bounds: &Bounds) -> Offset {
+    pub(super) fn end(self, bounds: &LogBounds) -> Offset {
         match self {
-            Reader::Consumer(isolation) => bounds.end_for(isolation),
-            Reader::Replica(below) => bounds.high_watermark.min(below),
+            ReaderKind::Consumer(isolation) => bounds.end_for(isolation),
+            ReaderKind::Replica(below) => bounds.high_watermark.min(below),
         }
     }
 }
 
 /// The result of a read: complete record batches in offset order, as slices of shared buffers.
-pub struct Fetched<C> {
+pub struct FetchedBatches<C> {
     /// The bounds when the read began.
-    pub bounds: Bounds,
+    pub bounds: LogBounds,
     /// The offset to fetch next: the one after the last batch, or the requested offset if the result is empty.
     pub next: Offset,
     /// The encoded batches.
@@ -116,19 +116,19 @@ pub enum FetchError {
     Moved,
     /// The offset is below the log start offset or above the log end offset.
     #[error("the offset is out of range")]
-    OutOfRange(Bounds),
+    OutOfRange(LogBounds),
     /// This leader's high watermark may still be below the one that the previous leader exposed to consumers.
     #[error("the new leader has not yet established the high watermark")]
-    Unsettled,
+    HighWatermarkUnknown,
     /// The segment could not be read.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The segment has no valid batch at this position.
     #[error(transparent)]
-    Damaged(#[from] Damaged),
+    Corrupt(#[from] Damaged),
     /// The offset is in a quarantined corrupt range. The end of the range is the next readable offset.
     #[error("offsets {} to {} are quarantined as corrupt: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
-    Fenced(DamagedRange),
+    Quarantined(DamagedRange),
     /// The offset lies in a corrupt range that another replica is expected to supply, so the reader should retry.
     #[error("offsets {} to {} are corrupt and await repair from another replica", .0.first, .0.end.plus(-1))]
     Repairing(DamagedRange),
@@ -136,9 +136,9 @@ pub enum FetchError {
 
 impl FetchError {
     /// Whether the error may be caused by corruption, so that the segment should be examined.
-    pub(super) fn may_be_damage(&self) -> bool {
+    pub(super) fn may_be_corruption(&self) -> bool {
         match self {
-            FetchError::Damaged(_) => true,
+            FetchError::Corrupt(_) => true,
             FetchError::Disk(error) => matches!(error.fault, DiskFault::Io | DiskFault::NotFound),
             _ => false,
         }
@@ -147,11 +147,11 @@ impl FetchError {
 
 /// The result of a read that uses only memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hot {
+pub enum MemoryRead {
     /// The read was served from memory.
     Served {
         /// The partition's bounds at the time of the read.
-        bounds: Bounds,
+        bounds: LogBounds,
         /// The offset to fetch next.
         next: Offset,
         /// The number of bytes returned.
@@ -160,5 +160,5 @@ pub enum Hot {
         full: bool,
     },
     /// The data is not in memory. Use [`Shard::read`] to read it from its segment.
-    Cold(Bounds),
+    NotInMemory(LogBounds),
 }

@@ -13,7 +13,7 @@ use crate::log::intact::{self, Expectation};
 use crate::log::scan::{Damaged, Found, Step, Walk};
 use crate::log::{Cause, DamagedRange};
 use crate::record::BatchHeader;
-use crate::shard::damage::examine::EXAMINED_MAX;
+use crate::shard::damage::quarantine::CORRUPTIONS_PER_READ_MAX;
 use crate::shard::state::Shard;
 
 /// Bytes read from the segment per step.
@@ -23,34 +23,34 @@ const WALK_BYTES: usize = 256 * 1024;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeaderWalk {
     /// The file position and base offset of the valid batch where the walk started, or resumed after corruption.
-    sound: (u64, Offset),
+    valid_start: (u64, Offset),
     /// The file position and expected base offset of the next batch.
     at: (u64, Offset),
     /// How often the walk has found corruption that was not yet quarantined.
-    met: usize,
+    corruptions_found: usize,
     /// The first corrupt range that the walk skipped.
-    passed: Option<DamagedRange>,
+    first_skipped: Option<DamagedRange>,
 }
 
 impl HeaderWalk {
     fn from(start: (u64, Offset)) -> HeaderWalk {
-        HeaderWalk { sound: start, at: start, met: 0, passed: None }
+        HeaderWalk { valid_start: start, at: start, corruptions_found: 0, first_skipped: None }
     }
 
-    fn go_on_behind(&mut self, range: DamagedRange) {
+    fn resume_after(&mut self, range: DamagedRange) {
         let start = (u64::from(range.end_position), range.end);
         // One step may skip several ranges.
-        self.passed.get_or_insert(DamagedRange { first: range.first.min(self.at.1), ..range });
-        (self.sound, self.at) = (start, start);
+        self.first_skipped.get_or_insert(DamagedRange { first: range.first.min(self.at.1), ..range });
+        (self.valid_start, self.at) = (start, start);
     }
 
     /// Returns the first corrupt range that the walk skipped, if it begins below `end`.
-    pub(crate) fn passed_below(&self, end: Offset) -> Option<DamagedRange> {
-        self.passed.filter(|range| range.first < end)
+    pub(crate) fn skipped_below(&self, end: Offset) -> Option<DamagedRange> {
+        self.first_skipped.filter(|range| range.first < end)
     }
 
     /// Advances past the batch that was found last.
-    pub(crate) fn pass(&mut self, found: &Found) {
+    pub(crate) fn advance_past(&mut self, found: &Found) {
         self.at = (found.position + found.bytes as u64, found.header.next_offset());
     }
 }
@@ -60,12 +60,12 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub(crate) async fn walk_from(
+    pub(crate) async fn start_header_walk(
         &self,
         source: &SegmentSource<D>,
         near: Offset,
     ) -> Result<HeaderWalk, FetchError> {
-        Ok(HeaderWalk::from(self.sound_start(source, near).await?))
+        Ok(HeaderWalk::from(self.find_valid_start(source, near).await?))
     }
 
     /// Advances the walk to the next batch that `wanted` accepts. Returns `None` at the end of the segment.
@@ -81,22 +81,25 @@ impl<D: Disk> Shard<D> {
         let mut want = WALK_BYTES;
         while walk.at.0 < source.end {
             let position = walk.at.0;
-            if let Some(range) = self.listed(source, position) {
-                walk.go_on_behind(range);
+            if let Some(range) = self.quarantined_range_at(source, position) {
+                walk.resume_after(range);
                 continue;
             }
             // Stop before the next quarantined range, which may be unreadable.
-            let end = self.listed_after(source, position).map_or(source.end, |at| at.min(source.end));
+            let end =
+                self.next_quarantined_position(source, position).map_or(source.end, |at| at.min(source.end));
             let len = want.min((end - position) as usize);
-            let ReadRange { slices, cut: read_error } = self.read_some(source, position, len).await?;
+            let ReadRange { slices, read_error } = self.read_prefix(source, position, len).await?;
             let mut headers = Walk::new(&slices, position, end, source.base);
             let is_corrupt = loop {
                 match headers.next() {
-                    Ok(Step::Batch(found)) if self.flaw_of(source, &found.header, walk.at.1)?.is_some() => {
+                    Ok(Step::Batch(found))
+                        if self.check_batch_header(source, &found.header, walk.at.1)?.is_some() =>
+                    {
                         break true;
                     }
                     Ok(Step::Batch(found)) if wanted(&found) => return Ok(Some(found)),
-                    Ok(Step::Batch(found)) => walk.pass(&found),
+                    Ok(Step::Batch(found)) => walk.advance_past(&found),
                     Ok(Step::More { position: at }) => {
                         // The next header extends past the bytes that were read, possibly into an unreadable block.
                         let is_stalled = at == position;
@@ -108,7 +111,7 @@ impl<D: Disk> Shard<D> {
                 }
             };
             if is_corrupt {
-                self.pass_damage(source, walk, read_error).await?;
+                self.skip_corruption(source, walk, read_error).await?;
             }
         }
         Ok(None)
@@ -118,14 +121,13 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub(crate) async fn whole_batch(
+    pub(crate) async fn read_verified_batch(
         &self,
         source: &SegmentSource<D>,
         walk: &mut HeaderWalk,
         found: &Found,
     ) -> Result<Option<Vec<u8>>, FetchError> {
-        let ReadRange { slices, cut: read_error } =
-            self.read_some(source, found.position, found.bytes).await?;
+        let ReadRange { slices, read_error } = self.read_prefix(source, found.position, found.bytes).await?;
         let next = found.header.base_offset();
         let is_valid = {
             let partition = self.hosted(source.key)?;
@@ -139,34 +141,34 @@ impl<D: Disk> Shard<D> {
             ));
         }
         walk.at = (found.position, next);
-        self.pass_damage(source, walk, read_error).await?;
+        self.skip_corruption(source, walk, read_error).await?;
         Ok(None)
     }
 
     /// Quarantines the corruption at the walk's position and resumes after it. `read_error` is the error that ended the
     /// last read early, if any.
-    async fn pass_damage(
+    async fn skip_corruption(
         &self,
         source: &SegmentSource<D>,
         walk: &mut HeaderWalk,
         read_error: Option<DiskError>,
     ) -> Result<(), FetchError> {
-        walk.met += 1;
-        let range = match walk.met > EXAMINED_MAX {
+        walk.corruptions_found += 1;
+        let range = match walk.corruptions_found > CORRUPTIONS_PER_READ_MAX {
             true => Err(Damaged { position: walk.at.0 }.into()),
-            false => self.past_damage(source, walk.sound, walk.at.0).await,
+            false => self.quarantine_up_to(source, walk.valid_start, walk.at.0).await,
         };
         let range = match (range, read_error) {
             // The disk error was transient and the data is valid. Return the disk error, which clients retry, because
             // CORRUPT_MESSAGE is fatal to a consumer.
-            (Err(FetchError::Damaged(_)), Some(error)) => return Err(error.into()),
+            (Err(FetchError::Corrupt(_)), Some(error)) => return Err(error.into()),
             (range, _) => range?,
         };
-        walk.go_on_behind(range);
+        walk.resume_after(range);
         Ok(())
     }
 
-    fn flaw_of(
+    fn check_batch_header(
         &self,
         source: &SegmentSource<D>,
         header: &BatchHeader,

@@ -44,7 +44,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn epoch_at(&self, key: PartitionKey, offset: Offset) -> Option<LeaderEpoch> {
         let state = self.inner.state.borrow();
-        let partition = state.by_key(key).filter(|p| offset < p.ends.high_watermark())?;
+        let partition = state.by_key(key).filter(|p| offset < p.offsets.high_watermark())?;
         partition.epochs.epoch_of(offset)
     }
 

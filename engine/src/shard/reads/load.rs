@@ -26,30 +26,30 @@ use crate::record::BatchHeader;
 use crate::shard::state::Shard;
 
 /// The number of retries after a failed read.
-const TRIES: u32 = 3;
+const RETRIES_MAX: u32 = 3;
 
 /// The delay between retries. It exceeds the quarantine of an unreadable range, so each retry reaches the disk.
-const AGAIN: Duration = Duration::from_secs(11);
+const RETRY_DELAY: Duration = Duration::from_secs(11);
 
 /// Bytes read at a time.
 const LOAD_BYTES: usize = 1 << 20;
 
 /// Reads a log from its start offset up to the high watermark at the time of the first read.
 #[derive(Debug)]
-pub struct Load {
+pub struct LogLoader {
     key: PartitionKey,
     next: Offset,
     end: Option<Offset>,
-    tries: u32,
+    retries: u32,
     /// The shard holds a weak reference to this token to detect that the load is still in progress.
-    life: Rc<()>,
+    token: Rc<()>,
 }
 
-impl Load {
+impl LogLoader {
     /// Creates a loader for the partition.
     #[must_use]
-    pub fn new(key: PartitionKey) -> Load {
-        Load { key, next: Offset::ZERO, end: None, tries: 0, life: Rc::new(()) }
+    pub fn new(key: PartitionKey) -> LogLoader {
+        LogLoader { key, next: Offset::ZERO, end: None, retries: 0, token: Rc::new(()) }
     }
 
     /// Returns the next readable batches, complete and in offset order, or `None` at the end. Retries after disk errors
@@ -73,7 +73,7 @@ impl Load {
         loop {
             let bounds = shard.bounds(self.key)?;
             if self.end.is_none() {
-                shard.inner.loads.borrow_mut().begin(self.key, &self.life);
+                shard.inner.loads.borrow_mut().begin(self.key, &self.token);
             }
             let end = *self.end.get_or_insert(bounds.high_watermark);
             self.next = self.next.max(bounds.log_start);
@@ -84,36 +84,38 @@ impl Load {
                 Ok(fetched) => {
                     let mut bytes = Vec::with_capacity(fetched.bytes);
                     fetched.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
-                    let end_offset = behind(&bytes);
+                    let end_offset = end_offset_of(&bytes);
                     if let Some(next) = end_offset.filter(|next| *next > self.next) {
-                        (self.next, self.tries) = (next, 0);
+                        (self.next, self.retries) = (next, 0);
                         return Ok(Some(bytes));
                     }
                     // An empty read below the high watermark is unexpected, so retry it like an error.
                     FetchError::OutOfRange(bounds)
                 }
-                Err(FetchError::Fenced(range)) if expects_repair(&range) => {
+                Err(FetchError::Quarantined(range)) if expects_repair(&range) => {
                     return Err(FetchError::Repairing(range));
                 }
-                Err(FetchError::Fenced(range)) if range.cause.is_lasting() || self.tries >= TRIES => {
-                    self.pass_over(shard, range);
+                Err(FetchError::Quarantined(range))
+                    if range.cause.is_lasting() || self.retries >= RETRIES_MAX =>
+                {
+                    self.skip_range(shard, range);
                     continue;
                 }
                 Err(gone @ (FetchError::UnknownPartition | FetchError::Moved)) => return Err(gone),
                 Err(error) => error,
             };
-            if self.tries >= TRIES {
+            if self.retries >= RETRIES_MAX {
                 return Err(error);
             }
-            self.tries += 1;
+            self.retries += 1;
             tracing::warn!(partition = %self.key, %error, "failed to read the log while loading coordinator state; retrying");
-            if !shard.until_passed(AGAIN).await {
+            if !shard.sleep_unless_closing(RETRY_DELAY).await {
                 return Err(error);
             }
         }
     }
 
-    fn pass_over<D: Disk>(&mut self, shard: &Shard<D>, range: DamagedRange) {
+    fn skip_range<D: Disk>(&mut self, shard: &Shard<D>, range: DamagedRange) {
         tracing::error!(
             partition = %self.key,
             first_offset = range.first.0,
@@ -122,14 +124,14 @@ impl Load {
             "passed over corrupt records while loading coordinator state; the updates in them are lost"
         );
         let mut state = shard.inner.state.borrow_mut();
-        state.stats.load_ranges_passed_over += 1;
-        state.stats.load_offsets_passed_over += (range.end.0 - self.next.0.max(range.first.0)).max(0) as u64;
-        (self.next, self.tries) = (self.next.max(range.end), 0);
+        state.stats.load_ranges_skipped += 1;
+        state.stats.load_offsets_skipped += (range.end.0 - self.next.0.max(range.first.0)).max(0) as u64;
+        (self.next, self.retries) = (self.next.max(range.end), 0);
     }
 }
 
 /// Returns the offset after the last of these complete batches.
-fn behind(mut bytes: &[u8]) -> Option<Offset> {
+fn end_offset_of(mut bytes: &[u8]) -> Option<Offset> {
     let mut next = None;
     while let Some(header) = BatchHeader::peek(bytes) {
         next = Some(header.next_offset());
@@ -140,7 +142,7 @@ fn behind(mut bytes: &[u8]) -> Option<Offset> {
 
 impl<D: Disk> Shard<D> {
     /// Sleeps for `time` on the shard's clock. Returns false if the shard closes first.
-    async fn until_passed(&self, time: Duration) -> bool {
+    async fn sleep_unless_closing(&self, time: Duration) -> bool {
         let end = self.inner.now.get().mono.after(time);
         loop {
             let wait = self.inner.ticked.wait();

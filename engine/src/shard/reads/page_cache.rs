@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use super::room::{CACHE_SHARE, ReadRoom};
+use super::read_budget::{CACHE_SHARE, ReadMemoryBudget};
 use crate::base::{Instant, Offset, PartitionKey};
 use crate::io::{Disk, IO_BYTES_MAX};
 use crate::partition::probes::PROBE_WINDOW;
-use crate::partition::segment_file::Handle;
+use crate::partition::segment_file::SegmentHandle;
 
 /// The maximum number of unreadable pages that are tracked.
 const FAILED_MAX: usize = 64;
@@ -26,84 +26,84 @@ struct Page<C> {
     id: PageId,
     chunk: C,
     /// A sequential reader has moved past this page, so it is evicted first.
-    passed: bool,
+    consumed: bool,
 }
 
 /// The page cache shared by a shard's readers.
-pub(crate) struct Pages<D: Disk> {
+pub(crate) struct PageCache<D: Disk> {
     cache: VecDeque<Page<D::Chunk>>,
     /// Pages with a read in flight. Other readers wait for that read instead of issuing their own.
     pub(super) loading: Vec<PageId>,
     /// The read-ahead queue. The flag selects reading through the OS page cache.
-    pub(super) ahead: VecDeque<(PageId, Handle<D>, bool)>,
+    pub(super) read_ahead: VecDeque<(PageId, SegmentHandle<D>, bool)>,
     /// Pages that failed to read as a whole, with the time of the failure, oldest first.
     failed: VecDeque<(PageId, Instant)>,
     /// The memory reserved by reads in flight.
-    pub(super) room: ReadRoom,
+    pub(super) budget: ReadMemoryBudget,
 }
 
-impl<D: Disk> Default for Pages<D> {
+impl<D: Disk> Default for PageCache<D> {
     fn default() -> Self {
-        Pages {
+        PageCache {
             cache: VecDeque::new(),
             loading: Vec::new(),
-            ahead: VecDeque::new(),
+            read_ahead: VecDeque::new(),
             failed: VecDeque::new(),
-            room: ReadRoom::default(),
+            budget: ReadMemoryBudget::default(),
         }
     }
 }
 
-impl<D: Disk> Pages<D> {
+impl<D: Disk> PageCache<D> {
     pub(super) fn find(&self, id: PageId) -> Option<D::Chunk> {
         self.cache.iter().rev().find(|page| page.id == id).map(|page| page.chunk.clone())
     }
 
     /// Whether the page is cached, being read or queued for read-ahead.
-    pub(super) fn knows(&self, id: PageId) -> bool {
+    pub(super) fn is_cached_or_pending(&self, id: PageId) -> bool {
         self.cache.iter().rev().any(|page| page.id == id)
             || self.loading.contains(&id)
-            || self.ahead.iter().any(|(page, ..)| *page == id)
+            || self.read_ahead.iter().any(|(page, ..)| *page == id)
     }
 
-    pub(super) fn keep(&mut self, id: PageId, chunk: D::Chunk, pool_bytes: usize) {
+    pub(super) fn insert(&mut self, id: PageId, chunk: D::Chunk, pool_bytes: usize) {
         if self.find(id).is_some() {
             return;
         }
-        self.cache.push_back(Page { id, chunk, passed: false });
+        self.cache.push_back(Page { id, chunk, consumed: false });
         self.shrink(pool_bytes);
     }
 
     /// Evicts pages until the cache is within its current limit. Reads wait for the same memory, and nothing else would
     /// release a buffer that only the cache holds.
     pub(crate) fn shrink(&mut self, pool_bytes: usize) {
-        let left = self.room.left(pool_bytes) / IO_BYTES_MAX;
+        let left = self.budget.available(pool_bytes) / IO_BYTES_MAX;
         while self.cache.len() > pages_max(pool_bytes).min(left) {
-            self.drop_one();
+            self.evict_one();
         }
     }
 
     /// Evicts one page, preferring consumed pages. Returns false if the cache is empty.
-    pub(super) fn drop_one(&mut self) -> bool {
-        let victim = self.cache.iter().position(|page| page.passed).unwrap_or(0);
+    pub(super) fn evict_one(&mut self) -> bool {
+        let victim = self.cache.iter().position(|page| page.consumed).unwrap_or(0);
         self.cache.remove(victim).is_some()
     }
 
     /// Counts the pages that readers are still expected to use, whether cached, being read or queued.
-    pub(super) fn expected(&self) -> usize {
-        self.cache.iter().filter(|page| !page.passed).count() + self.loading.len() + self.ahead.len()
+    pub(super) fn unconsumed_pages(&self) -> usize {
+        self.cache.iter().filter(|page| !page.consumed).count() + self.loading.len() + self.read_ahead.len()
     }
 
     /// Marks the segment's pages before `position` as consumed by a sequential reader.
-    pub(super) fn pass(&mut self, key: PartitionKey, base: Offset, position: u64) {
+    pub(super) fn mark_consumed(&mut self, key: PartitionKey, base: Offset, position: u64) {
         for page in &mut self.cache {
             let before = (page.id.number + 1) * IO_BYTES_MAX as u64 <= position;
-            page.passed |= before && page.id.key == key && page.id.base == base;
+            page.consumed |= before && page.id.key == key && page.id.base == base;
         }
     }
 
     /// Records that the page, or the existing part of it, could not be read in one operation.
-    pub(crate) fn note_failed(&mut self, id: PageId, now: Instant) {
+    pub(crate) fn record_failure(&mut self, id: PageId, now: Instant) {
         self.failed.retain(|(page, _)| *page != id);
         if self.failed.len() == FAILED_MAX {
             self.failed.pop_front();
@@ -112,13 +112,13 @@ impl<D: Disk> Pages<D> {
     }
 
     /// Whether a read of the page failed within the last [`PROBE_WINDOW`].
-    pub(crate) fn has_failed(&self, id: PageId, now: Instant) -> bool {
+    pub(crate) fn failed_recently(&self, id: PageId, now: Instant) -> bool {
         self.failed.iter().any(|(page, at)| *page == id && now.since(*at) < PROBE_WINDOW)
     }
 
-    pub(super) fn forget(&mut self, key: PartitionKey) {
+    pub(super) fn invalidate(&mut self, key: PartitionKey) {
         self.cache.retain(|page| page.id.key != key);
-        self.ahead.retain(|(page, ..)| page.key != key);
+        self.read_ahead.retain(|(page, ..)| page.key != key);
     }
 }
 

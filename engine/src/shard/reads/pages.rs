@@ -6,52 +6,52 @@ use futures_util::future::join_all;
 
 use super::fetched::FetchError;
 use super::page_cache::{PageId, pages_max};
-use super::range::PAGED_FROM;
-use super::room::READ_ROOM_SHARE;
+use super::range::PAGED_READ_BYTES_MIN;
+use super::read_budget::READ_HEADROOM_SHARE;
 use super::source::SegmentSource;
 use crate::base::{Offset, PartitionKey, Site, buggify};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE};
 use crate::log::index::{Entry, IndexSearch, Lookup, OffsetEntry, SearchStep, TimeEntry};
 use crate::log::names::SegmentFile;
-use crate::partition::segment_file::{FileKey, Handle};
+use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::state::{Shard, State};
 
 /// The maximum number of pages queued for read-ahead.
-const AHEAD_MAX: usize = 32;
+const READ_AHEAD_PAGES_MAX: usize = 32;
 
 /// The read-ahead queue may hold at most 1/N of the open file limit.
-const AHEAD_FILES_SHARE: usize = 8;
+const READ_AHEAD_FILES_SHARE: usize = 8;
 
 /// The number of concurrent read-ahead operations. Together with foreground reads this keeps the disk busy. More would
 /// only delay journal writes.
-const AHEAD_LANES: usize = 8;
+const READ_AHEAD_WORKERS: usize = 8;
 
 impl<D: Disk> State<D> {
     /// Drops the partition's cached pages and the cached handles of its flushed segment files.
-    pub(crate) fn forget_read(&mut self, key: PartitionKey) {
-        self.reading.pages.forget(key);
+    pub(crate) fn invalidate_read_caches(&mut self, key: PartitionKey) {
+        self.reading.pages.invalidate(key);
         self.segments.forget_flushed(key);
     }
 
     /// Frees pool memory for a read by evicting cached batches, then cached pages. The read waits for memory, and
     /// nothing else would release buffers that only a cache holds.
-    pub(crate) fn make_read_room(&mut self, disk: &D) {
-        let goal = disk.pool_size() / READ_ROOM_SHARE + disk.pool_size() / WRITER_SHARE;
+    pub(crate) fn free_memory_for_read(&mut self, disk: &D) {
+        let goal = disk.pool_size() / READ_HEADROOM_SHARE + disk.pool_size() / WRITER_SHARE;
         if disk.pool_free() < goal {
             self.evict(goal - disk.pool_free(), disk);
         }
         let all = buggify(Site::DropPages);
-        while (all || disk.pool_free() < goal) && self.reading.pages.drop_one() {}
+        while (all || disk.pool_free() < goal) && self.reading.pages.evict_one() {}
     }
 }
 
 /// Marks a page read as in flight. Dropping it wakes the waiters, whether the read succeeded, failed or was cancelled.
-struct Loading<'a, D: Disk> {
+struct PageLoadGuard<'a, D: Disk> {
     shard: &'a Shard<D>,
     id: PageId,
 }
 
-impl<D: Disk> Drop for Loading<'_, D> {
+impl<D: Disk> Drop for PageLoadGuard<'_, D> {
     fn drop(&mut self) {
         self.shard.inner.state.borrow_mut().reading.pages.loading.retain(|id| *id != self.id);
         self.shard.inner.loaded.notify();
@@ -60,7 +60,7 @@ impl<D: Disk> Drop for Loading<'_, D> {
 
 impl<D: Disk> Shard<D> {
     /// Opens the segment that contains `offset`.
-    pub(crate) async fn source_of(
+    pub(crate) async fn open_source_containing(
         &self,
         key: PartitionKey,
         offset: Offset,
@@ -70,13 +70,13 @@ impl<D: Disk> Shard<D> {
             partition.written.find(offset).map(|s| s.base)
         };
         match base {
-            Some(base) => self.source(key, base).await,
+            Some(base) => self.open_source(key, base).await,
             None => Err(FetchError::OutOfRange(self.bounds(key)?)),
         }
     }
 
     /// Opens the segment with base offset `base` for reading.
-    pub(crate) async fn source(
+    pub(crate) async fn open_source(
         &self,
         key: PartitionKey,
         base: Offset,
@@ -94,25 +94,35 @@ impl<D: Disk> Shard<D> {
         let on_disk = end - open.len() as u64;
         let file = match on_disk {
             0 => None,
-            _ => Some(self.handle(key, revision, base, SegmentFile::Log).await?),
+            _ => Some(self.read_handle(key, revision, base, SegmentFile::Log).await?),
         };
-        let open = if open.is_empty() { None } else { Some(self.copied(&open).await) };
-        Ok(SegmentSource { key, revision, base, end, end_offset, on_disk, open, file, is_cached: false })
+        let open = if open.is_empty() { None } else { Some(self.copy_open_block(&open).await) };
+        Ok(SegmentSource {
+            key,
+            revision,
+            base,
+            end,
+            end_offset,
+            on_disk,
+            open_block: open,
+            file,
+            uses_os_cache: false,
+        })
     }
 
-    async fn copied(&self, bytes: &[u8]) -> D::Chunk {
-        let mut buffer = self.take_io(BLOCK).await;
+    async fn copy_open_block(&self, bytes: &[u8]) -> D::Chunk {
+        let mut buffer = self.acquire_io_buffer(BLOCK).await;
         buffer[..bytes.len()].copy_from_slice(bytes);
         self.inner.disk.seal(buffer, bytes.len())
     }
 
-    pub(crate) async fn handle(
+    pub(crate) async fn read_handle(
         &self,
         key: PartitionKey,
         revision: u64,
         base: Offset,
         file: SegmentFile,
-    ) -> Result<Handle<D>, DiskError> {
+    ) -> Result<SegmentHandle<D>, DiskError> {
         let file = FileKey { partition: key, base, kind: file };
         let cached = self.inner.state.borrow_mut().segments.file(file);
         if let Some(cached) = cached {
@@ -122,7 +132,7 @@ impl<D: Disk> Shard<D> {
         let mut state = self.inner.state.borrow_mut();
         // Compaction may have replaced the file while it was being opened.
         let same = state.by_key(key).is_some_and(|p| p.revision == revision);
-        Ok(if same { state.segments.opened(file, opened) } else { Rc::new(opened) })
+        Ok(if same { state.segments.cache_file(file, opened) } else { Rc::new(opened) })
     }
 
     /// Returns a page from the cache, from a read already in flight, or from disk. If `is_cached` is set, the disk read
@@ -147,8 +157,8 @@ impl<D: Disk> Shard<D> {
             }
             wait.await;
         }
-        let loading = Loading { shard: self, id };
-        self.inner.state.borrow_mut().make_read_room(&self.inner.disk);
+        let loading = PageLoadGuard { shard: self, id };
+        self.inner.state.borrow_mut().free_memory_for_read(&self.inner.disk);
         let (at, began) = (id.number * IO_BYTES_MAX as u64, self.inner.disk.now());
         let chunk = match is_cached {
             true => self.inner.disk.read_cached(file, at, IO_BYTES_MAX).await?,
@@ -156,11 +166,11 @@ impl<D: Disk> Shard<D> {
         };
         let mut state = self.inner.state.borrow_mut();
         match is_cached {
-            true => state.reading.pace.note_cached(began, self.inner.disk.now()),
-            false => state.reading.pace.note(began, self.inner.disk.now()),
+            true => state.reading.latency.record_cached(began, self.inner.disk.now()),
+            false => state.reading.latency.record_direct(began, self.inner.disk.now()),
         }
         if chunk.len() == IO_BYTES_MAX && state.by_key(id.key).is_some_and(|p| p.revision == id.revision) {
-            state.reading.pages.keep(id, chunk.clone(), self.inner.disk.pool_size());
+            state.reading.pages.insert(id, chunk.clone(), self.inner.disk.pool_size());
         }
         drop(state);
         drop(loading);
@@ -170,57 +180,58 @@ impl<D: Disk> Shard<D> {
     /// Queues read-ahead for a sequential reader that has just read `bytes` up to `position`. It covers `responses`
     /// more fetch responses of that size, but does not displace pages that other readers still need.
     pub(crate) fn read_ahead(&self, source: &SegmentSource<D>, position: u64, bytes: usize, responses: u64) {
-        let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_FROM) else { return };
+        let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_READ_BYTES_MIN) else { return };
         let unit = IO_BYTES_MAX as u64;
         let first = position / unit;
         let until = if responses == 0 { 0 } else { position + bytes as u64 * responses };
         let end = until.div_ceil(unit).min(source.on_disk / unit);
-        let ahead_max = AHEAD_MAX.min(self.inner.disk.files_max() / AHEAD_FILES_SHARE);
+        let ahead_max = READ_AHEAD_PAGES_MAX.min(self.inner.disk.files_max() / READ_AHEAD_FILES_SHARE);
         let now = self.inner.now.get().mono;
         let mut state = self.inner.state.borrow_mut();
-        state.reading.pages.pass(source.key, source.base, position);
+        state.reading.pages.mark_consumed(source.key, source.base, position);
         let cached_max = pages_max(self.inner.disk.pool_size());
-        let mut capacity = cached_max.saturating_sub(state.reading.pages.expected());
+        let mut capacity = cached_max.saturating_sub(state.reading.pages.unconsumed_pages());
         for number in first..end {
             let id = source.page(number);
-            let known = state.reading.pages.knows(id) || state.reading.pages.has_failed(id, now);
-            if !known && capacity > 0 && state.reading.pages.ahead.len() < ahead_max {
-                state.reading.pages.ahead.push_back((id, Rc::clone(file), source.is_cached));
+            let known =
+                state.reading.pages.is_cached_or_pending(id) || state.reading.pages.failed_recently(id, now);
+            if !known && capacity > 0 && state.reading.pages.read_ahead.len() < ahead_max {
+                state.reading.pages.read_ahead.push_back((id, Rc::clone(file), source.uses_os_cache));
                 capacity -= 1;
             }
         }
         drop(state);
-        self.inner.ahead.notify();
+        self.inner.read_ahead_wakeup.notify();
     }
 
     /// Serves the read-ahead queue until the shard closes.
     pub(crate) async fn run_read_ahead(&self) {
-        join_all((0..AHEAD_LANES).map(|_| self.run_ahead_lane())).await;
+        join_all((0..READ_AHEAD_WORKERS).map(|_| self.run_read_ahead_worker())).await;
     }
 
-    async fn run_ahead_lane(&self) {
+    async fn run_read_ahead_worker(&self) {
         loop {
-            let wait = self.inner.ahead.wait();
+            let wait = self.inner.read_ahead_wakeup.wait();
             if self.inner.closing.get() {
                 return;
             }
-            let next = self.inner.state.borrow_mut().reading.pages.ahead.pop_front();
+            let next = self.inner.state.borrow_mut().reading.pages.read_ahead.pop_front();
             let Some((id, file, is_cached)) = next else {
                 wait.await;
                 continue;
             };
             // The error is reported later, when a fetch needs these bytes.
             if let Err(error) = self.load_page(id, &file, is_cached).await
-                && self.note_unreadable(&error)
+                && self.record_read_error(&error)
             {
-                self.inner.state.borrow_mut().reading.pages.note_failed(id, self.inner.now.get().mono);
+                self.inner.state.borrow_mut().reading.pages.record_failure(id, self.inner.now.get().mono);
             }
         }
     }
 
     /// Returns the unverified offset index entry of the last indexed batch that ends at or before `target`. That batch
     /// may have `target` as its last offset, but no earlier batch contains it.
-    pub(crate) async fn indexed_entry(
+    pub(crate) async fn search_offset_index(
         &self,
         source: &SegmentSource<D>,
         target: Offset,
@@ -234,11 +245,11 @@ impl<D: Disk> Shard<D> {
             (partition.segment.index.base() == source.base)
                 .then(|| partition.segment.index.lookup_offset(target))
         };
-        self.finish_lookup(source, SegmentFile::Index, lookup, relative).await
+        self.finish_index_lookup(source, SegmentFile::Index, lookup, relative).await
     }
 
     /// Returns the last time index entry below the timestamp `target`. All records up to its offset are older.
-    pub(crate) async fn indexed_time(
+    pub(crate) async fn search_time_index(
         &self,
         source: &SegmentSource<D>,
         target: i64,
@@ -249,12 +260,12 @@ impl<D: Disk> Shard<D> {
             (partition.segment.index.base() == source.base)
                 .then(|| partition.segment.index.lookup_time(before))
         };
-        self.finish_lookup(source, SegmentFile::TimeIndex, lookup, before).await
+        self.finish_index_lookup(source, SegmentFile::TimeIndex, lookup, before).await
     }
 
     /// Completes an index lookup from memory (for the active segment) or from the index file. A missing or unreadable
     /// index is not an error: the caller then scans from the start of the segment.
-    async fn finish_lookup<E: Entry>(
+    async fn finish_index_lookup<E: Entry>(
         &self,
         source: &SegmentSource<D>,
         kind: SegmentFile,
@@ -266,7 +277,7 @@ impl<D: Disk> Shard<D> {
             Some(Lookup::OnDisk(search)) => Some(search),
             None => None,
         };
-        let file = match self.handle(source.key, source.revision, source.base, kind).await {
+        let file = match self.read_handle(source.key, source.revision, source.base, kind).await {
             Ok(file) => file,
             Err(error) if error.fault == DiskFault::Timeout => return Err(error.into()),
             Err(_) => return Ok(None),

@@ -8,17 +8,17 @@ use crate::io::{Disk, DiskError, DiskFault};
 use crate::shard::state::{Shard, State};
 
 /// The maximum number of probes per partition and time window. Isolating one bad block takes about 30.
-const PROBES_OF_PARTITION: u32 = 512;
+const PROBES_PER_PARTITION_MAX: u32 = 512;
 
 /// The maximum number of probes per core and time window.
-const PROBES_OF_CORE: u32 = 2048;
+const PROBES_PER_CORE_MAX: u32 = 2048;
 
 impl<D: Disk> State<D> {
     fn probes_left(&mut self, key: PartitionKey, now: Instant) -> u32 {
-        let core_budget = self.reading.probes.left(now, PROBES_OF_CORE);
+        let core_budget = self.reading.probes.remaining(now, PROBES_PER_CORE_MAX);
         let slot = self.slot(key);
         let partition_budget =
-            slot.and_then(|slot| Some(self.partition(slot)?.probes.left(now, PROBES_OF_PARTITION)));
+            slot.and_then(|slot| Some(self.partition(slot)?.probes.remaining(now, PROBES_PER_PARTITION_MAX)));
         core_budget.min(partition_budget.unwrap_or(0))
     }
 }
@@ -46,7 +46,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Counts a failed segment read and returns true if it was an I/O error, as opposed to a timeout or another fault.
-    pub(crate) fn note_unreadable(&self, error: &DiskError) -> bool {
+    pub(crate) fn record_read_error(&self, error: &DiskError) -> bool {
         let io = error.fault == DiskFault::Io;
         self.inner.state.borrow_mut().stats.read_errors += u64::from(io);
         io

@@ -7,12 +7,12 @@
 use futures_util::future::join_all;
 
 use super::fetched::FetchError;
-use super::source::{SegmentSource, short};
+use super::source::{SegmentSource, short_file_error};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, IO_BYTES_MAX, READERS_SHARE, Slice};
 use crate::shard::state::Shard;
 
 /// Reads smaller than this fetch only the blocks they need instead of whole pages.
-pub(crate) const PAGED_FROM: usize = IO_BYTES_MAX / 2;
+pub(crate) const PAGED_READ_BYTES_MIN: usize = IO_BYTES_MAX / 2;
 
 /// A read larger than this, or than the readers' share of the pool, allocates outside the pool. Only a single very
 /// large batch causes such a read.
@@ -21,7 +21,7 @@ const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
 /// The pool memory that these disk reads need.
-fn memory_of(parts: &[Part]) -> usize {
+fn memory_of(parts: &[ReadPart]) -> usize {
     parts.iter().map(|part| part.len.next_power_of_two()).sum()
 }
 
@@ -30,27 +30,27 @@ pub(crate) struct ReadRange<C> {
     /// The bytes from the start of the range, in order.
     pub(crate) slices: Vec<Slice<C>>,
     /// The error that ended the read early, if any.
-    pub(crate) cut: Option<DiskError>,
+    pub(crate) read_error: Option<DiskError>,
 }
 
 /// The granularity of a read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Unit {
+enum ReadUnit {
     /// Only the blocks that contain the range, always from disk.
     Blocks,
     /// Whole pages, which readers share through the cache.
     Pages,
 }
 
-impl Unit {
-    fn of(bytes: usize) -> Unit {
-        if bytes < PAGED_FROM { Unit::Blocks } else { Unit::Pages }
+impl ReadUnit {
+    fn of(bytes: usize) -> ReadUnit {
+        if bytes < PAGED_READ_BYTES_MIN { ReadUnit::Blocks } else { ReadUnit::Pages }
     }
 }
 
 /// A single disk read.
 #[derive(Clone, Copy)]
-struct Part {
+struct ReadPart {
     at: u64,
     len: usize,
     /// Whether the read may use the shard's page cache.
@@ -68,69 +68,72 @@ impl<D: Disk> Shard<D> {
         position: u64,
         want: usize,
     ) -> Result<Vec<Slice<D::Chunk>>, FetchError> {
-        let range = self.read_some(source, position, want).await?;
-        range.cut.map_or(Ok(range.slices), |error| Err(error.into()))
+        let range = self.read_prefix(source, position, want).await?;
+        range.read_error.map_or(Ok(range.slices), |error| Err(error.into()))
     }
 
     /// Like [`Shard::read_range`], but returns the bytes before the first unreadable block or a premature end of file.
     ///
     /// # Errors
     /// A disk error other than an unreadable block, such as a timeout or a missing file.
-    pub(crate) async fn read_some(
+    pub(crate) async fn read_prefix(
         &self,
         source: &SegmentSource<D>,
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
-        self.read_by(Unit::of(want), source, position, want).await
+        self.read_in_units(ReadUnit::of(want), source, position, want).await
     }
 
     /// Like [`Shard::read_prefix`], but bypasses all caches. A cached page does not show what is on disk now, and may
     /// itself have come from the OS page cache.
-    pub(crate) async fn read_anew(
+    pub(crate) async fn read_prefix_uncached(
         &self,
         source: &SegmentSource<D>,
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
-        self.read_by(Unit::Blocks, source, position, want).await
+        self.read_in_units(ReadUnit::Blocks, source, position, want).await
     }
 
-    async fn read_by(
+    async fn read_in_units(
         &self,
-        unit: Unit,
+        unit: ReadUnit,
         source: &SegmentSource<D>,
         position: u64,
         want: usize,
     ) -> Result<ReadRange<D::Chunk>, FetchError> {
         let end = source.end.min(position + want as u64);
         let disk_end = end.min(source.on_disk);
-        let mut range = ReadRange { slices: Vec::new(), cut: None };
+        let mut range = ReadRange { slices: Vec::new(), read_error: None };
         if position < disk_end {
-            let parts = self.parts(source, position, disk_end, unit);
-            let chunks = if self.is_large(&parts) {
-                self.read_beside(source, &parts).await?
+            let parts = self.plan_read_parts(source, position, disk_end, unit);
+            let chunks = if self.is_oversized_read(&parts) {
+                self.read_parts_unpooled(source, &parts).await?
             } else {
-                let _reserved =
-                    if want >= PAGED_FROM { Some(self.reserve(memory_of(&parts)).await) } else { None };
+                let _reserved = if want >= PAGED_READ_BYTES_MIN {
+                    Some(self.reserve_read_memory(memory_of(&parts)).await)
+                } else {
+                    None
+                };
                 join_all(parts.iter().map(|&part| self.read_part(source, part))).await
             };
             for (part, chunk) in parts.into_iter().zip(chunks) {
                 let (start, stop) = (position.max(part.at), disk_end.min(part.at + part.len as u64));
                 match chunk {
                     Ok(chunk) => range.push(source, chunk, part.at, start, stop),
-                    Err(error) if self.note_unreadable(&error) => {
+                    Err(error) if self.record_read_error(&error) => {
                         self.inner
                             .state
                             .borrow_mut()
                             .reading
                             .pages
-                            .note_failed(source.page_at(part.at), self.inner.now.get().mono);
-                        self.narrow(source, part, (start, stop), error, &mut range).await?;
+                            .record_failure(source.page_at(part.at), self.inner.now.get().mono);
+                        self.bisect_failed_read(source, part, (start, stop), error, &mut range).await?;
                     }
                     Err(error) => return Err(error.into()),
                 }
-                if range.cut.is_some() {
+                if range.read_error.is_some() {
                     return Ok(range);
                 }
             }
@@ -144,7 +147,7 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`Shard::read_prefix`].
-    pub(crate) async fn try_blocks(
+    pub(crate) async fn try_read_blocks(
         &self,
         source: &SegmentSource<D>,
         position: u64,
@@ -155,10 +158,10 @@ impl<D: Disk> Shard<D> {
             return Ok(None);
         }
         let disk_end = end.min(source.on_disk);
-        let mut range = ReadRange { slices: Vec::new(), cut: None };
-        let parts = self.parts(source, position, disk_end, Unit::Blocks);
-        let mut large = match self.is_large(&parts) {
-            true => self.read_beside(source, &parts).await?,
+        let mut range = ReadRange { slices: Vec::new(), read_error: None };
+        let parts = self.plan_read_parts(source, position, disk_end, ReadUnit::Blocks);
+        let mut large = match self.is_oversized_read(&parts) {
+            true => self.read_parts_unpooled(source, &parts).await?,
             false => Vec::new(),
         }
         .into_iter();
@@ -172,7 +175,7 @@ impl<D: Disk> Shard<D> {
                     let stop = disk_end.min(part.at + part.len as u64);
                     range.push(source, chunk, part.at, position.max(part.at), stop);
                 }
-                Err(error) if self.note_unreadable(&error) => {
+                Err(error) if self.record_read_error(&error) => {
                     self.take_probe(source.key);
                     return Ok(None);
                 }
@@ -180,32 +183,38 @@ impl<D: Disk> Shard<D> {
             }
         }
         range.push_open(source, position, end);
-        Ok(range.cut.is_none().then_some(range.slices))
+        Ok(range.read_error.is_none().then_some(range.slices))
     }
 
     /// Whether these disk reads need more memory than readers may take from the pool.
-    fn is_large(&self, parts: &[Part]) -> bool {
+    fn is_oversized_read(&self, parts: &[ReadPart]) -> bool {
         memory_of(parts) > POOLED_BYTES_MAX.min(self.inner.disk.pool_size() / READERS_SHARE)
     }
 
-    async fn read_beside(
+    async fn read_parts_unpooled(
         &self,
         source: &SegmentSource<D>,
-        parts: &[Part],
+        parts: &[ReadPart],
     ) -> Result<Vec<DiskResult<D::Chunk>>, DiskError> {
         let ranges: Vec<(u64, usize)> = parts.iter().map(|part| (part.at, part.len)).collect();
         Ok(self.inner.disk.read_beside(source.file()?, &ranges).await)
     }
 
     /// Splits `position..end` into disk reads.
-    fn parts(&self, source: &SegmentSource<D>, position: u64, end: u64, unit: Unit) -> Vec<Part> {
+    fn plan_read_parts(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        end: u64,
+        unit: ReadUnit,
+    ) -> Vec<ReadPart> {
         let blocks_end = end.next_multiple_of(BLOCK_BYTES);
         let mut parts = Vec::new();
-        if unit == Unit::Blocks {
+        if unit == ReadUnit::Blocks {
             let mut at = position / BLOCK_BYTES * BLOCK_BYTES;
             while at < end {
                 let len = (blocks_end - at).min(IO_BYTES_MAX as u64) as usize;
-                parts.push(Part { at, len, paged: false });
+                parts.push(ReadPart { at, len, paged: false });
                 at += len as u64;
             }
             return parts;
@@ -215,25 +224,25 @@ impl<D: Disk> Shard<D> {
         let mut page = position / size * size;
         while page < end {
             let id = source.page_at(page);
-            let failed = state.reading.pages.has_failed(id, self.inner.now.get().mono);
+            let failed = state.reading.pages.failed_recently(id, self.inner.now.get().mono);
             // Take the whole page if it is in memory, so that its first few blocks are not read from disk again.
-            let is_in_memory =
-                page + size <= source.on_disk && (source.is_cached || state.reading.pages.knows(id));
+            let is_in_memory = page + size <= source.on_disk
+                && (source.uses_os_cache || state.reading.pages.is_cached_or_pending(id));
             let stop = if is_in_memory && !failed { page + size } else { blocks_end.min(page + size) };
             let at = if failed { page.max(position / BLOCK_BYTES * BLOCK_BYTES) } else { page };
-            parts.push(Part { at, len: (stop - at) as usize, paged: !failed });
+            parts.push(ReadPart { at, len: (stop - at) as usize, paged: !failed });
             page += size;
         }
         parts
     }
 
     /// Performs one disk read. A complete page can no longer change, so it is cached for other readers.
-    async fn read_part(&self, source: &SegmentSource<D>, part: Part) -> Result<D::Chunk, DiskError> {
+    async fn read_part(&self, source: &SegmentSource<D>, part: ReadPart) -> Result<D::Chunk, DiskError> {
         let page = part.at.is_multiple_of(IO_BYTES_MAX as u64)
             && part.at + IO_BYTES_MAX as u64 <= source.on_disk
-            && part.len >= PAGED_FROM;
+            && part.len >= PAGED_READ_BYTES_MIN;
         if page && part.paged {
-            return self.load_page(source.page_at(part.at), source.file()?, source.is_cached).await;
+            return self.load_page(source.page_at(part.at), source.file()?, source.uses_os_cache).await;
         }
         self.read_blocks(source, part.at, part.len).await
     }
@@ -244,16 +253,16 @@ impl<D: Disk> Shard<D> {
         at: u64,
         len: usize,
     ) -> Result<D::Chunk, DiskError> {
-        self.inner.state.borrow_mut().make_read_room(&self.inner.disk);
+        self.inner.state.borrow_mut().free_memory_for_read(&self.inner.disk);
         self.inner.disk.read(source.file()?, at, len).await
     }
 
     /// After a failed read of `part`, bisects the `needed` range within it. Appends the bytes before the first
     /// unreadable block to `range`.
-    async fn narrow(
+    async fn bisect_failed_read(
         &self,
         source: &SegmentSource<D>,
-        part: Part,
+        part: ReadPart,
         needed: (u64, u64),
         mut error: DiskError,
         range: &mut ReadRange<D::Chunk>,
@@ -275,20 +284,20 @@ impl<D: Disk> Shard<D> {
             match self.read_blocks(source, at, (stop - at) as usize).await {
                 Ok(chunk) => {
                     range.push(source, chunk, at, needed.0.max(at), needed.1.min(stop));
-                    if range.cut.is_some() {
+                    if range.read_error.is_some() {
                         return Ok(());
                     }
                     at = stop;
                     bad = bad.filter(|(_, to)| *to > at);
                 }
-                Err(probe_error) if self.note_unreadable(&probe_error) => {
+                Err(probe_error) if self.record_read_error(&probe_error) => {
                     (bad, error) = (Some((at, stop)), probe_error)
                 }
                 Err(other) => return Err(other.into()),
             }
         }
         if at < end {
-            range.cut = Some(error);
+            range.read_error = Some(error);
         }
         Ok(())
     }
@@ -298,7 +307,7 @@ impl<C: Clone + std::ops::Deref<Target = [u8]>> ReadRange<C> {
     /// Appends the part of `position..end` that is in the segment's open block, which is held in memory.
     fn push_open<D: Disk<Chunk = C>>(&mut self, source: &SegmentSource<D>, position: u64, end: u64) {
         if end > source.on_disk
-            && let Some(open) = &source.open
+            && let Some(open) = &source.open_block
         {
             let start = position.max(source.on_disk);
             let within = (start - source.on_disk) as usize;
@@ -313,7 +322,7 @@ impl<C: Clone + std::ops::Deref<Target = [u8]>> ReadRange<C> {
             self.slices.push(Slice::new(chunk, (start - at) as usize, (read_end - start) as usize));
         }
         if read_end < stop {
-            self.cut = Some(short(source));
+            self.read_error = Some(short_file_error(source));
         }
     }
 }

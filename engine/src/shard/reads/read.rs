@@ -4,7 +4,7 @@ use std::cell::Ref;
 
 use smallvec::SmallVec;
 
-use super::fetched::{Bounds, FetchError, Fetched, Hot, Isolation, Reader};
+use super::fetched::{FetchError, FetchedBatches, Isolation, LogBounds, MemoryRead, ReaderKind};
 use super::range::ReadRange;
 use super::source::SegmentSource;
 use crate::base::{Offset, PartitionKey, Site, buggify};
@@ -12,37 +12,37 @@ use crate::io::{Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Sli
 use crate::log::index::AbortedTxn;
 use crate::log::intact;
 use crate::log::scan::{self, Budget, Damaged, Due, Located, Walk};
-use crate::partition::cursors::Cursor;
+use crate::partition::cursors::ReadCursor;
 use crate::partition::hosted::{Partition, SwapState};
 use crate::record::HEADER_BYTES;
-use crate::shard::damage::examine::EXAMINED_MAX;
+use crate::shard::damage::quarantine::CORRUPTIONS_PER_READ_MAX;
 use crate::shard::state::{Shard, State};
 
 /// Bytes read per step when scanning forward from an index entry to an offset.
 const LOCATE_BYTES: usize = 64 * 1024;
 
 /// The result of reading from one segment.
-enum Cold<C> {
+enum SegmentRead<C> {
     /// Complete batches. Empty if the first batch exceeds the budget.
     Batches { slices: SmallVec<[Slice<C>; 4]>, bytes: usize, next: Offset, full: bool },
     /// The segment has no batch at or after the offset. The read continues at the given offset.
-    Behind(Offset),
+    ContinueAt(Offset),
 }
 
 /// How a read finds its starting position in a segment.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Hints {
+enum SeekHints {
     /// Use the cursor of a previous read, or else the offset index.
-    Asked,
+    CursorOrIndex,
     /// Use a verified index entry. This is the retry after a corruption check from that entry found nothing.
-    Again,
+    VerifiedIndex,
     /// Scan from the start of the segment, as if there were no index.
     None,
 }
 
-impl Hints {
-    fn draw() -> Hints {
-        if buggify(Site::NoHint) { Hints::None } else { Hints::Asked }
+impl SeekHints {
+    fn initial() -> SeekHints {
+        if buggify(Site::NoHint) { SeekHints::None } else { SeekHints::CursorOrIndex }
     }
 }
 
@@ -60,7 +60,7 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// The shard does not host the partition. A core that cannot write its journal still serves reads.
-    pub fn bounds(&self, key: PartitionKey) -> Result<Bounds, FetchError> {
+    pub fn bounds(&self, key: PartitionKey) -> Result<LogBounds, FetchError> {
         self.inner.state.borrow().bounds(key)
     }
 
@@ -69,22 +69,25 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// See [`FetchError`].
-    pub fn read_hot(
+    pub fn read_from_memory(
         &self,
         isolation: Isolation,
         key: PartitionKey,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
         emit: impl FnMut(Slice<D::Chunk>),
-    ) -> Result<(Hot, Vec<AbortedTxn>), FetchError> {
+    ) -> Result<(MemoryRead, Vec<AbortedTxn>), FetchError> {
         let is_committed = isolation == Isolation::ReadCommitted;
-        if is_committed && self.hosted(key).is_ok_and(|partition| !partition.knows_aborted(from)) {
-            return Ok((Hot::Cold(self.bounds(key)?), Vec::new()));
+        if is_committed && self.hosted(key).is_ok_and(|partition| !partition.has_aborted_txns_in_memory(from))
+        {
+            return Ok((MemoryRead::NotInMemory(self.bounds(key)?), Vec::new()));
         }
-        let (reader, limits) = (Reader::Consumer(isolation), (max_bytes, at_least_one));
-        let hot = self.inner.state.borrow_mut().read_hot(reader, key, from, limits, emit)?;
+        let (reader, limits) = (ReaderKind::Consumer(isolation), (max_bytes, at_least_one));
+        let hot = self.inner.state.borrow_mut().read_from_memory(reader, key, from, limits, emit)?;
         let aborted = match hot {
-            Hot::Served { next, bytes, .. } if is_committed && bytes > 0 => self.aborted_now(key, from, next),
+            MemoryRead::Served { next, bytes, .. } if is_committed && bytes > 0 => {
+                self.aborted_txns_in_memory(key, from, next)
+            }
             _ => None,
         };
         Ok((hot, aborted.unwrap_or_default()))
@@ -101,8 +104,9 @@ impl<D: Disk> Shard<D> {
         from: Offset,
         max_bytes: usize,
         at_least_one: bool,
-    ) -> Result<Fetched<D::Chunk>, FetchError> {
-        self.read_as(Reader::Consumer(Isolation::ReadUncommitted), key, from, (max_bytes, at_least_one)).await
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        self.read_as(ReaderKind::Consumer(Isolation::ReadUncommitted), key, from, (max_bytes, at_least_one))
+            .await
     }
 
     /// Like [`Shard::read`], but stops at the last stable offset and includes the aborted transactions that overlap the
@@ -116,23 +120,25 @@ impl<D: Disk> Shard<D> {
         from: Offset,
         max_bytes: usize,
         at_least_one: bool,
-    ) -> Result<Fetched<D::Chunk>, FetchError> {
-        let (reader, limits) = (Reader::Consumer(Isolation::ReadCommitted), (max_bytes, at_least_one));
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        let (reader, limits) = (ReaderKind::Consumer(Isolation::ReadCommitted), (max_bytes, at_least_one));
         loop {
-            let revision = self.settled(key).await?;
+            let revision = self.wait_for_segment_swap(key).await?;
             let read = async {
                 let mut fetched = self.read_as(reader, key, from, limits).await?;
                 if fetched.bytes > 0 {
-                    let _reading = self.begin_reading().await;
-                    fetched.aborted = self.aborted(key, from, fetched.next).await?;
+                    let _reading = self.acquire_reader_permit().await;
+                    fetched.aborted = self.read_aborted_txns(key, from, fetched.next).await?;
                 }
                 Ok(fetched)
             };
             let read = read.await;
             let state = self.inner.state.borrow();
             // Deleting a segment also deletes its transaction index, so the list may be incomplete.
-            if let Some(partition) = state.by_key(key).filter(|partition| from < partition.ends.log_start()) {
-                return Err(FetchError::OutOfRange(Bounds::of(partition)));
+            if let Some(partition) =
+                state.by_key(key).filter(|partition| from < partition.offsets.log_start())
+            {
+                return Err(FetchError::OutOfRange(LogBounds::of(partition)));
             }
             // Compaction removes aborted records together with their index entries, so retry if it ran meanwhile.
             if state.by_key(key).is_none_or(|partition| partition.revision == revision) {
@@ -142,46 +148,51 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Like [`Shard::read_as`], but never waits. If a disk read is needed, the inner `Err` holds the reader's bounds.
-    pub(crate) fn read_in_memory(
+    pub(crate) fn try_read_as(
         &self,
-        reader: Reader,
+        reader: ReaderKind,
         key: PartitionKey,
         from: Offset,
         limits: (usize, bool),
-    ) -> Result<Result<Fetched<D::Chunk>, Bounds>, FetchError> {
+    ) -> Result<Result<FetchedBatches<D::Chunk>, LogBounds>, FetchError> {
         let mut slices = SmallVec::new();
-        let hot =
-            self.inner.state.borrow_mut().read_hot(reader, key, from, limits, |slice| slices.push(slice))?;
+        let hot = self
+            .inner
+            .state
+            .borrow_mut()
+            .read_from_memory(reader, key, from, limits, |slice| slices.push(slice))?;
         Ok(match hot {
-            Hot::Served { bounds, next, bytes, full } => {
-                Ok(Fetched { bounds, next, slices, bytes, full, aborted: Vec::new() })
+            MemoryRead::Served { bounds, next, bytes, full } => {
+                Ok(FetchedBatches { bounds, next, slices, bytes, full, aborted: Vec::new() })
             }
-            Hot::Cold(bounds) => Err(bounds),
+            MemoryRead::NotInMemory(bounds) => Err(bounds),
         })
     }
 
     /// Like [`Shard::read`], up to the end offset that applies to `reader`.
     pub(crate) async fn read_as(
         &self,
-        reader: Reader,
+        reader: ReaderKind,
         key: PartitionKey,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
-    ) -> Result<Fetched<D::Chunk>, FetchError> {
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
         let mut next = from;
         loop {
-            let bounds = match self.read_in_memory(reader, key, next, (max_bytes, at_least_one))? {
+            let bounds = match self.try_read_as(reader, key, next, (max_bytes, at_least_one))? {
                 Ok(fetched) => return Ok(fetched),
                 Err(bounds) => bounds,
             };
             let budget = Budget { max_bytes, at_least_one, below: reader.end(&bounds) };
             let revision = self.hosted(key)?.revision;
-            let read = self.steady(key, async || self.read_cold(key, next, budget).await).await;
+            let read = self
+                .read_at_stable_revision(key, async || self.read_from_segment(key, next, budget).await)
+                .await;
             // Retention may have deleted the segment meanwhile and recycled its file for another partition. The data is
             // valid only if the log start offset has not passed it.
             let now = {
                 let state = self.inner.state.borrow();
-                Bounds::for_reader(state.by_key(key).ok_or_else(|| state.why_missing(key))?, reader)
+                LogBounds::for_reader(state.by_key(key).ok_or_else(|| state.not_hosted_error(key))?, reader)
             };
             // The log may also have been truncated, and may have grown again.
             if from < now.log_start || from > now.high_watermark {
@@ -193,13 +204,13 @@ impl<D: Disk> Shard<D> {
                 continue;
             }
             match read? {
-                Cold::Batches { slices, bytes, next, full } => {
+                SegmentRead::Batches { slices, bytes, next, full } => {
                     let mut state = self.inner.state.borrow_mut();
                     state.stats.bytes_out += bytes as u64;
                     state.stats.bytes_read_cold += bytes as u64;
-                    return Ok(Fetched { bounds, next, slices, bytes, full, aborted: Vec::new() });
+                    return Ok(FetchedBatches { bounds, next, slices, bytes, full, aborted: Vec::new() });
                 }
-                Cold::Behind(base) => next = next.max(base),
+                SegmentRead::ContinueAt(base) => next = next.max(base),
             }
         }
     }
@@ -208,14 +219,14 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// Any error from `read`, or [`FetchError::Disk`] while a segment swap is stuck on a disk error.
-    pub(crate) async fn steady<T>(
+    pub(crate) async fn read_at_stable_revision<T>(
         &self,
         key: PartitionKey,
         read: impl AsyncFn() -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
-        let _reading = self.begin_reading().await;
+        let _reading = self.acquire_reader_permit().await;
         loop {
-            let before = self.settled(key).await?;
+            let before = self.wait_for_segment_swap(key).await?;
             let result = read().await;
             let state = self.inner.state.borrow();
             if state.by_key(key).is_none_or(|partition| partition.revision == before) {
@@ -225,14 +236,14 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Waits until no segment swap is in progress, and returns the partition's revision.
-    async fn settled(&self, key: PartitionKey) -> Result<u64, FetchError> {
+    async fn wait_for_segment_swap(&self, key: PartitionKey) -> Result<u64, FetchError> {
         loop {
             let wait = {
                 let partition = self.hosted(key)?;
                 match partition.swap {
-                    SwapState::Settled => return Ok(partition.revision),
-                    SwapState::Stuck => return Err(between_names(key).into()),
-                    SwapState::UnderWay => self.inner.files.wait(),
+                    SwapState::Idle => return Ok(partition.revision),
+                    SwapState::Failed => return Err(stuck_swap_error(key).into()),
+                    SwapState::InProgress => self.inner.files.wait(),
                 }
             };
             wait.await;
@@ -240,25 +251,26 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Reads from a segment, quarantining any corruption that it finds.
-    async fn read_cold(
+    async fn read_from_segment(
         &self,
         key: PartitionKey,
         from: Offset,
         budget: Budget,
-    ) -> Result<Cold<D::Chunk>, FetchError> {
-        let mut hints = Hints::draw();
-        for _ in 0..EXAMINED_MAX {
-            let is_cached = self.may_read_cached(key, from);
+    ) -> Result<SegmentRead<D::Chunk>, FetchError> {
+        let mut hints = SeekHints::initial();
+        for _ in 0..CORRUPTIONS_PER_READ_MAX {
+            let is_cached = self.should_use_os_cache(key, from);
             match self.read_intact(key, from, budget, (hints, is_cached)).await {
                 // Only a direct read can prove corruption, so retry without the OS page cache.
-                Err(error) if error.may_be_damage() && is_cached => self.doubt_cache(key),
-                Err(error) if error.may_be_damage() => {
-                    if !self.examine(key, from, budget.max_bytes.max(LOCATE_BYTES)).await? {
+                Err(error) if error.may_be_corruption() && is_cached => self.disable_os_cache(key),
+                Err(error) if error.may_be_corruption() => {
+                    if !self.examine_failed_read(key, from, budget.max_bytes.max(LOCATE_BYTES)).await? {
                         // The data on disk is valid, so a cached page may be corrupt.
-                        self.inner.state.borrow_mut().reading.pages.forget(key);
+                        self.inner.state.borrow_mut().reading.pages.invalidate(key);
                         // If the index was unreadable or its entry corrupt, the scan began at the segment's start and
                         // may have hit unrelated corruption. Retry once from a verified entry.
-                        if std::mem::replace(&mut hints, Hints::Again) == Hints::Again {
+                        if std::mem::replace(&mut hints, SeekHints::VerifiedIndex) == SeekHints::VerifiedIndex
+                        {
                             return Err(error);
                         }
                     }
@@ -272,21 +284,21 @@ impl<D: Disk> Shard<D> {
     /// Whether a read should go through the OS page cache. Filling that cache costs three times the CPU time of a
     /// direct read and displaces other data. So the first read is always direct, and on a slow disk the second reader
     /// fills the cache for later readers.
-    fn may_read_cached(&self, key: PartitionKey, from: Offset) -> bool {
+    fn should_use_os_cache(&self, key: PartitionKey, from: Offset) -> bool {
         let now = self.inner.disk.now();
         let is_worthwhile = |partition: Ref<'_, Partition<D>>| {
-            !partition.cursors.doubts_cache && partition.cursors.is_read_again(from, now)
+            !partition.cursors.bypass_os_cache && partition.cursors.is_repeated_read(from, now)
         };
         let is_faster =
-            || self.inner.state.borrow().reading.pace.favours_cache(now) || buggify(Site::SlowDisk);
+            || self.inner.state.borrow().reading.latency.favours_cache(now) || buggify(Site::SlowDisk);
         self.inner.settings.caches_reads && self.hosted(key).is_ok_and(is_worthwhile) && is_faster()
     }
 
-    fn doubt_cache(&self, key: PartitionKey) {
+    fn disable_os_cache(&self, key: PartitionKey) {
         let mut state = self.inner.state.borrow_mut();
-        state.reading.pages.forget(key);
+        state.reading.pages.invalidate(key);
         if let Some(partition) = state.slot(key).and_then(|slot| state.partition(slot)) {
-            partition.cursors.doubts_cache = true;
+            partition.cursors.bypass_os_cache = true;
         }
     }
 
@@ -296,30 +308,30 @@ impl<D: Disk> Shard<D> {
         key: PartitionKey,
         from: Offset,
         budget: Budget,
-        (hints, is_cached): (Hints, bool),
-    ) -> Result<Cold<D::Chunk>, FetchError> {
-        let readable = self.fence(key, from)?;
-        let budget = Budget { below: readable.below(budget.below), ..budget };
-        let no_hint = hints == Hints::None;
+        (hints, is_cached): (SeekHints, bool),
+    ) -> Result<SegmentRead<D::Chunk>, FetchError> {
+        let readable = self.readable_span(key, from)?;
+        let budget = Budget { below: readable.clamp_end(budget.below), ..budget };
+        let no_hint = hints == SeekHints::None;
         let cursor = self.inner.state.borrow().by_key(key).and_then(|p| p.cursors.find(from));
         let cursor = cursor.filter(|_| !no_hint);
         let mut source = match cursor {
-            Some(cursor) => self.source(key, cursor.segment).await?,
-            None => self.source_of(key, from).await?,
+            Some(cursor) => self.open_source(key, cursor.segment).await?,
+            None => self.open_source_containing(key, from).await?,
         };
-        source.is_cached = is_cached;
+        source.uses_os_cache = is_cached;
         // The index is only a hint. If it is wrong, the scan restarts from this position.
-        let earliest = readable.least(source.base);
+        let earliest = readable.scan_start(source.base);
         readable.limit(&mut source);
         let mut hint = match cursor {
             Some(_) => earliest,
             None if no_hint => earliest,
-            None if hints == Hints::Again => {
-                let (position, first) = self.sound_start(&source, from).await?;
+            None if hints == SeekHints::VerifiedIndex => {
+                let (position, first) = self.find_valid_start(&source, from).await?;
                 if position > earliest.0 { (position, Due::From(first)) } else { earliest }
             }
             None => {
-                let entry = self.indexed_entry(&source, from).await?;
+                let entry = self.search_offset_index(&source, from).await?;
                 let indexed = entry.map(|e| (u64::from(e.position), Due::To(e.offset(source.base))));
                 // A valid entry points inside the readable part of the segment.
                 indexed
@@ -338,10 +350,10 @@ impl<D: Disk> Shard<D> {
         loop {
             let located = match known {
                 Some(known) => Ok(known),
-                None => self.locate(&source, hint, from).await,
+                None => self.locate_batch(&source, hint, from).await,
             };
             let (start, first) = match located {
-                Err(FetchError::Damaged(_)) if hint.0 > earliest.0 => {
+                Err(FetchError::Corrupt(_)) if hint.0 > earliest.0 => {
                     hint = earliest;
                     continue;
                 }
@@ -352,9 +364,9 @@ impl<D: Disk> Shard<D> {
                 // Compaction removed these offsets. Continue at the next segment, or at a quarantined range, which may
                 // be due for a retry.
                 let end = self.hosted(key)?.written.end_of(source.base);
-                return Ok(Cold::Behind(readable.begin(source.base).unwrap_or(end)));
+                return Ok(SegmentRead::ContinueAt(readable.end_in_segment(source.base).unwrap_or(end)));
             }
-            let ReadRange { slices, cut: read_error } = self.read_some(&source, start, want).await?;
+            let ReadRange { slices, read_error } = self.read_prefix(&source, start, want).await?;
             let walk = Walk::new(&slices, start, source.end, source.base);
             let mut run = scan::whole_batches(walk, budget)?;
             if run.bytes == 0
@@ -374,7 +386,7 @@ impl<D: Disk> Shard<D> {
                 return Err(Damaged { position: start }.into());
             }
             if run.bytes > 0 {
-                let checked = self.check_run(&slices, &source, (start, first), run.bytes).await?;
+                let checked = self.verify_read_batches(&slices, &source, (start, first), run.bytes).await?;
                 if checked.bytes == 0 && hint.0 > earliest.0 {
                     (hint, known) = (earliest, None);
                     continue;
@@ -386,29 +398,29 @@ impl<D: Disk> Shard<D> {
             }
             if let Some(next) = run.next_offset {
                 let at = self.inner.disk.now();
-                let responses = cursor.map_or(1, |before| before.answers_ahead(at));
+                let responses = cursor.map_or(1, |before| before.read_ahead_responses(at));
                 let cursor =
-                    Cursor { offset: next, segment: source.base, position: start + run.bytes as u64, at };
+                    ReadCursor { offset: next, segment: source.base, position: start + run.bytes as u64, at };
                 let mut state = self.inner.state.borrow_mut();
                 if let Some(slot) = state.slot(key)
                     && let Some(partition) = state.partition(slot)
                     && cursor.position < source.end
                     && partition.revision == source.revision
                 {
-                    partition.cursors.note(cursor);
+                    partition.cursors.record(cursor);
                 }
                 drop(state);
                 self.read_ahead(&source, cursor.position, run.bytes, responses);
             }
             let next = run.next_offset.unwrap_or(from);
             let (bytes, full) = (run.bytes, run.full);
-            return Ok(Cold::Batches { slices: first_bytes(slices, bytes), bytes, next, full });
+            return Ok(SegmentRead::Batches { slices: first_bytes(slices, bytes), bytes, next, full });
         }
     }
 
     /// Returns the file position and base offset of the first batch that ends at or after `target`, or the segment's
     /// end if there is none. The scan starts at `position`, where `expected` describes the batch's offsets.
-    async fn locate(
+    async fn locate_batch(
         &self,
         source: &SegmentSource<D>,
         (mut position, mut expected): (u64, Due),
@@ -417,7 +429,7 @@ impl<D: Disk> Shard<D> {
         let gaps = self.hosted(source.key)?.gaps;
         let mut want = LOCATE_BYTES;
         loop {
-            let ReadRange { slices, cut: read_error } = self.read_some(source, position, want).await?;
+            let ReadRange { slices, read_error } = self.read_prefix(source, position, want).await?;
             let walk = Walk::new(&slices, position, source.end, source.base);
             match (scan::locate(walk, expected, gaps, target)?, read_error) {
                 (Located::At(found), _) => {
@@ -436,36 +448,36 @@ impl<D: Disk> Shard<D> {
 
 impl<D: Disk> State<D> {
     /// Returns the error for a partition that this shard does not host.
-    pub(super) fn why_missing(&self, key: PartitionKey) -> FetchError {
-        if self.left.contains_key(&key) { FetchError::Moved } else { FetchError::UnknownPartition }
+    pub(super) fn not_hosted_error(&self, key: PartitionKey) -> FetchError {
+        if self.moved_away.contains_key(&key) { FetchError::Moved } else { FetchError::UnknownPartition }
     }
 
-    fn bounds(&self, key: PartitionKey) -> Result<Bounds, FetchError> {
-        self.by_key(key).map(Bounds::of).ok_or_else(|| self.why_missing(key))
+    fn bounds(&self, key: PartitionKey) -> Result<LogBounds, FetchError> {
+        self.by_key(key).map(LogBounds::of).ok_or_else(|| self.not_hosted_error(key))
     }
 
-    fn read_hot(
+    fn read_from_memory(
         &mut self,
-        reader: Reader,
+        reader: ReaderKind,
         key: PartitionKey,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
         mut emit: impl FnMut(Slice<D::Chunk>),
-    ) -> Result<Hot, FetchError> {
-        let partition = self.by_key(key).ok_or_else(|| self.why_missing(key))?;
-        let bounds = Bounds::for_reader(partition, reader);
+    ) -> Result<MemoryRead, FetchError> {
+        let partition = self.by_key(key).ok_or_else(|| self.not_hosted_error(key))?;
+        let bounds = LogBounds::for_reader(partition, reader);
         if from < bounds.log_start || from > partition.log_end() {
             return Err(FetchError::OutOfRange(bounds));
         }
         let end = reader.end(&bounds);
         if from >= end {
-            return Ok(Hot::Served { bounds, next: from, bytes: 0, full: false });
+            return Ok(MemoryRead::Served { bounds, next: from, bytes: 0, full: false });
         }
         if partition.tail.first_offset().is_none_or(|first| from < first) {
-            return Ok(Hot::Cold(bounds));
+            return Ok(MemoryRead::NotInMemory(bounds));
         }
         let (mut total_bytes, mut next, mut full) = (0, from, false);
-        for batch in partition.tail.from(from) {
+        for batch in partition.tail.iter_from(from) {
             let bytes = batch.bytes as usize;
             if batch.last_offset >= end {
                 break;
@@ -480,12 +492,12 @@ impl<D: Disk> State<D> {
             next = batch.last_offset.plus(1);
         }
         self.stats.bytes_out += total_bytes as u64;
-        Ok(Hot::Served { bounds, next, bytes: total_bytes, full })
+        Ok(MemoryRead::Served { bounds, next, bytes: total_bytes, full })
     }
 }
 
 /// The error returned to readers while a segment swap is stuck on a disk error.
-fn between_names(key: PartitionKey) -> DiskError {
+fn stuck_swap_error(key: PartitionKey) -> DiskError {
     let file = FileName::partition_dir(key);
     DiskError { op: DiskOp::Rename, file, fault: DiskFault::Timeout, errno: 0 }
 }

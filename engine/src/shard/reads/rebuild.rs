@@ -16,14 +16,14 @@ const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The backward search stops after this many consecutive segments without a `.snapshot`. A segment has none if there
 /// were no producers at its start, or if the broker crashed before writing it.
-const SEGMENTS_MAX: usize = 4;
+const MISSING_SNAPSHOTS_MAX: usize = 4;
 
 /// The result of reading a segment's `.snapshot`.
-enum Snapshot {
-    Whole(Box<ProducerTable>),
+enum SnapshotRead {
+    Valid(Box<ProducerTable>),
     Missing,
     /// The file is corrupt or unreadable.
-    Broken,
+    Corrupt,
 }
 
 impl<D: Disk> Shard<D> {
@@ -40,11 +40,11 @@ impl<D: Disk> Shard<D> {
         to: Offset,
     ) -> Result<ProducerTable, FetchError> {
         loop {
-            let (mut producers, bases) = self.last_snapshot(key, base).await?;
+            let (mut producers, bases) = self.latest_producer_snapshot(key, base).await?;
             producers.know_ends_from(bases.last().copied().unwrap_or(base));
             let replayed = async {
                 for base in bases.iter().rev() {
-                    self.replay_segment(key, *base, to, &mut producers).await?;
+                    self.replay_segment_producers(key, *base, to, &mut producers).await?;
                 }
                 Ok(())
             };
@@ -59,7 +59,7 @@ impl<D: Disk> Shard<D> {
 
     /// Returns the latest usable producer snapshot at or before `base`, and the base offsets of the segments to replay
     /// on top of it, newest first.
-    async fn last_snapshot(
+    async fn latest_producer_snapshot(
         &self,
         key: PartitionKey,
         base: Offset,
@@ -68,16 +68,16 @@ impl<D: Disk> Shard<D> {
             self.hosted(key)?.written.iter().rev().map(|segment| segment.base).collect();
         bases.retain(|other| *other <= base);
         let (mut producers, mut begin, mut missing) = (ProducerTable::new(), 0, 0);
-        while begin < bases.len() && missing < SEGMENTS_MAX {
+        while begin < bases.len() && missing < MISSING_SNAPSHOTS_MAX {
             begin += 1;
-            match self.read_snapshot(key, bases[begin - 1], begin < bases.len()).await? {
-                Snapshot::Whole(snapshot) => {
+            match self.read_producer_snapshot(key, bases[begin - 1], begin < bases.len()).await? {
+                SnapshotRead::Valid(snapshot) => {
                     producers = *snapshot;
                     break;
                 }
-                Snapshot::Missing => missing += 1,
+                SnapshotRead::Missing => missing += 1,
                 // The file shows that there were producers, whose transactions may have begun in any earlier segment.
-                Snapshot::Broken => missing = 0,
+                SnapshotRead::Corrupt => missing = 0,
             }
         }
         bases.truncate(begin);
@@ -86,42 +86,42 @@ impl<D: Disk> Shard<D> {
 
     /// Reads a segment's producer snapshot. For the first segment an I/O error is returned so that the caller retries,
     /// because no other file records the earlier state.
-    async fn read_snapshot(
+    async fn read_producer_snapshot(
         &self,
         key: PartitionKey,
         base: Offset,
         has_earlier: bool,
-    ) -> Result<Snapshot, FetchError> {
+    ) -> Result<SnapshotRead, FetchError> {
         let name = FileName::partition_dir(key).join(SegmentFile::Snapshot.name(base));
         let error = match self.inner.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await {
-            Ok(None) => return Ok(Snapshot::Missing),
+            Ok(None) => return Ok(SnapshotRead::Missing),
             Ok(Some(bytes)) => match ProducerTable::decode_snapshot(&bytes) {
-                Ok(producers) => return Ok(Snapshot::Whole(Box::new(producers))),
+                Ok(producers) => return Ok(SnapshotRead::Valid(Box::new(producers))),
                 Err(error) => error.to_string(),
             },
             Err(error) if error.fault == DiskFault::Io && has_earlier => error.to_string(),
             Err(error) => return Err(error.into()),
         };
         tracing::warn!(file = %name, error, "producer snapshot is corrupt or unreadable; falling back to an earlier snapshot");
-        Ok(Snapshot::Broken)
+        Ok(SnapshotRead::Corrupt)
     }
 
-    async fn replay_segment(
+    async fn replay_segment_producers(
         &self,
         key: PartitionKey,
         base: Offset,
         to: Offset,
         producers: &mut ProducerTable,
     ) -> Result<(), FetchError> {
-        let source = self.open_or_list(key, base).await?;
-        self.ask_again(key, base);
-        let mut walk = self.walk_from(&source, base).await?;
+        let source = self.open_source_or_quarantine(key, base).await?;
+        self.retry_unreadable_ranges(key, base);
+        let mut walk = self.start_header_walk(&source, base).await?;
         // Compare with -1 exactly: one flipped bit can make a producer ID negative, but not -1.
         while let Some(found) =
             self.find_batch(&source, &mut walk, |found| found.header.producer_id() != -1).await?
         {
             // The header's producer fields and last offset can be trusted only after checking the batch's CRC.
-            let Some(batch) = self.whole_batch(&source, &mut walk, &found).await? else { continue };
+            let Some(batch) = self.read_verified_batch(&source, &mut walk, &found).await? else { continue };
             // The log start offset may fall inside a batch, and truncating there removes the whole batch.
             if found.header.last_offset() >= to {
                 break;
@@ -130,8 +130,8 @@ impl<D: Disk> Shard<D> {
             let end = is_control.then(|| EndMarker::read(&found.header, &batch[HEADER_BYTES..])).flatten();
             producers.apply_with(&found.header, end);
             producers.settle_batches(to, to);
-            walk.pass(&found);
+            walk.advance_past(&found);
         }
-        walk.passed_below(to).map_or(Ok(()), |range| Err(FetchError::Fenced(range)))
+        walk.skipped_below(to).map_or(Ok(()), |range| Err(FetchError::Quarantined(range)))
     }
 }

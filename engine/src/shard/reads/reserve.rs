@@ -4,30 +4,30 @@ use crate::io::Disk;
 use crate::shard::state::Shard;
 
 /// A read's position in the wait queue and, once granted, its memory. Both are released on drop.
-pub(crate) struct Reserved<'a, D: Disk> {
+pub(crate) struct ReadReservation<'a, D: Disk> {
     shard: &'a Shard<D>,
-    place: u64,
+    waiter: u64,
     bytes: usize,
 }
 
-impl<D: Disk> Drop for Reserved<'_, D> {
+impl<D: Disk> Drop for ReadReservation<'_, D> {
     fn drop(&mut self) {
-        let budget = &mut self.shard.inner.state.borrow_mut().reading.pages.room;
-        budget.taken -= self.bytes;
-        budget.waiting.retain(|waiter| *waiter != self.place);
+        let budget = &mut self.shard.inner.state.borrow_mut().reading.pages.budget;
+        budget.reserved -= self.bytes;
+        budget.waiting.retain(|waiter| *waiter != self.waiter);
         self.shard.inner.loaded.notify();
     }
 }
 
 impl<D: Disk> Shard<D> {
     /// Waits in FIFO order for `bytes` of read memory. To avoid deadlock, the caller must not already hold any.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Reserved<'_, D> {
+    pub(crate) async fn reserve_read_memory(&self, bytes: usize) -> ReadReservation<'_, D> {
         let pool = self.inner.disk.pool_size();
-        let waiter = self.inner.state.borrow_mut().reading.pages.room.join();
-        let mut reserved = Reserved { shard: self, place: waiter, bytes: 0 };
+        let waiter = self.inner.state.borrow_mut().reading.pages.budget.enqueue();
+        let mut reserved = ReadReservation { shard: self, waiter, bytes: 0 };
         loop {
             let wait = self.inner.loaded.wait();
-            if self.inner.state.borrow_mut().reading.pages.room.take(waiter, bytes, pool) {
+            if self.inner.state.borrow_mut().reading.pages.budget.try_reserve(waiter, bytes, pool) {
                 reserved.bytes = bytes;
                 self.inner.state.borrow_mut().reading.pages.shrink(pool);
                 // The next waiter may fit too.

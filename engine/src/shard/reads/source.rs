@@ -4,7 +4,7 @@ use super::page_cache::PageId;
 use crate::base::{Offset, PartitionKey};
 use crate::io::{Disk, DiskError, DiskOp, FileName, IO_BYTES_MAX};
 use crate::log::names::SegmentFile;
-use crate::partition::segment_file::Handle;
+use crate::partition::segment_file::SegmentHandle;
 
 /// A segment opened for reading. Its length is fixed when it is opened.
 pub(crate) struct SegmentSource<D: Disk> {
@@ -18,11 +18,11 @@ pub(crate) struct SegmentSource<D: Disk> {
     pub(crate) end_offset: Offset,
     /// The number of bytes on disk. The remaining bytes are in `open_block`.
     pub(crate) on_disk: u64,
-    pub(crate) open: Option<D::Chunk>,
+    pub(crate) open_block: Option<D::Chunk>,
     /// `None` if none of the segment is on disk yet.
-    pub(super) file: Option<Handle<D>>,
+    pub(super) file: Option<SegmentHandle<D>>,
     /// Whether pages are read through the OS page cache.
-    pub(super) is_cached: bool,
+    pub(super) uses_os_cache: bool,
 }
 
 impl<D: Disk> SegmentSource<D> {
@@ -31,7 +31,7 @@ impl<D: Disk> SegmentSource<D> {
     /// # Errors
     /// None of the segment is on disk yet.
     pub(crate) fn file(&self) -> Result<&D::File, DiskError> {
-        self.file.as_deref().ok_or_else(|| short(self))
+        self.file.as_deref().ok_or_else(|| short_file_error(self))
     }
 
     /// Limits reads to the bytes before `position`.
@@ -39,7 +39,7 @@ impl<D: Disk> SegmentSource<D> {
         self.end = self.end.min(position);
         if position <= self.on_disk {
             self.on_disk = position;
-            self.open = None;
+            self.open_block = None;
         }
     }
 
@@ -54,7 +54,7 @@ impl<D: Disk> SegmentSource<D> {
 }
 
 /// The error for a segment file that is shorter than the checkpoint recorded.
-pub(crate) fn short<D: Disk>(source: &SegmentSource<D>) -> DiskError {
+pub(crate) fn short_file_error<D: Disk>(source: &SegmentSource<D>) -> DiskError {
     DiskError::found(DiskOp::Read, file_name(source))
 }
 

@@ -13,18 +13,18 @@ use crate::log::scan::Found;
 use crate::log::times;
 use crate::partition::tail::TailBatch;
 use crate::record::{BatchHeader, TimestampType};
-use crate::shard::damage::examine::EXAMINED_MAX;
+use crate::shard::damage::quarantine::CORRUPTIONS_PER_READ_MAX;
 use crate::shard::state::Shard;
 
 pub use crate::log::times::TimedOffset;
 
 /// The maximum decompressed size of a batch in a timestamp lookup. A larger batch yields its first offset, so the
 /// result can be early by one batch but never late.
-const INFLATE_BYTES_MAX: usize = 64 * 1024 * 1024;
+const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The record that a timestamp lookup searches for.
 #[derive(Clone, Copy)]
-enum Wanted {
+enum TimestampQuery {
     /// The first record at or after this time.
     Since(i64),
     /// The first record with this time, the largest in the log.
@@ -41,11 +41,15 @@ impl<D: Disk> Shard<D> {
         key: PartitionKey,
         timestamp: i64,
     ) -> Result<Option<TimedOffset>, FetchError> {
-        self.steady(key, async || self.find_time(key, timestamp).await).await
+        self.read_at_stable_revision(key, async || self.find_offset_for_time(key, timestamp).await).await
     }
 
-    async fn find_time(&self, key: PartitionKey, timestamp: i64) -> Result<Option<TimedOffset>, FetchError> {
-        let query = Wanted::Since(timestamp);
+    async fn find_offset_for_time(
+        &self,
+        key: PartitionKey,
+        timestamp: i64,
+    ) -> Result<Option<TimedOffset>, FetchError> {
+        let query = TimestampQuery::Since(timestamp);
         let from = self.bounds(key)?.log_start;
         let mut after = from;
         loop {
@@ -54,10 +58,10 @@ impl<D: Disk> Shard<D> {
                 let segment = times::segment_for(&partition.written, after, timestamp);
                 segment.map(|s| (s.base, partition.written.end_of(s.base)))
             };
-            let Some((base, end)) = found else { return Ok(self.scan_tail(key, from, timestamp)) };
-            if let Some(source) = self.source_or_list(key, base).await? {
+            let Some((base, end)) = found else { return Ok(self.scan_tail_for_time(key, from, timestamp)) };
+            if let Some(source) = self.open_source_if_readable(key, base).await? {
                 let walk = self.walk_for_time(&source, from, timestamp).await?;
-                if let Some(found) = self.scan_segment(&source, walk, from, query).await? {
+                if let Some(found) = self.scan_segment_for_time(&source, walk, from, query).await? {
                     return Ok(Some(found));
                 }
             }
@@ -72,13 +76,13 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// See [`FetchError`].
     pub async fn max_timestamp(&self, key: PartitionKey) -> Result<Option<TimedOffset>, FetchError> {
-        self.steady(key, async || self.find_max(key).await).await
+        self.read_at_stable_revision(key, async || self.find_max_timestamp(key).await).await
     }
 
-    async fn find_max(&self, key: PartitionKey) -> Result<Option<TimedOffset>, FetchError> {
+    async fn find_max_timestamp(&self, key: PartitionKey) -> Result<Option<TimedOffset>, FetchError> {
         let from = self.bounds(key)?.log_start;
-        let written = self.written_max(key, from).await?;
-        let unwritten = self.unwritten_max(key, from);
+        let written = self.max_timestamp_in_segments(key, from).await?;
+        let unwritten = self.max_timestamp_in_tail(key, from);
         Ok(match (written, unwritten) {
             (Some(written), Some(tail)) if written.timestamp < tail.timestamp => Some(tail),
             (None, tail) => tail,
@@ -89,7 +93,11 @@ impl<D: Disk> Shard<D> {
     /// Returns the first record with the largest timestamp in the segments. A segment's recorded maximum is only an
     /// upper bound: that record may be below the log start offset or corrupt, or a truncation may have been unable to
     /// read all remaining batches.
-    async fn written_max(&self, key: PartitionKey, from: Offset) -> Result<Option<TimedOffset>, FetchError> {
+    async fn max_timestamp_in_segments(
+        &self,
+        key: PartitionKey,
+        from: Offset,
+    ) -> Result<Option<TimedOffset>, FetchError> {
         let rank = |timestamp: i64, offset: Offset| (timestamp, Reverse(offset));
         let (mut best, mut visited) = (None::<TimedOffset>, BTreeSet::new());
         loop {
@@ -99,28 +107,30 @@ impl<D: Disk> Shard<D> {
                 best.is_none_or(|best| rank(best.timestamp, best.offset) < rank(max.timestamp, *base))
             };
             let Some((base, max)) = next.filter(may_win) else { return Ok(best) };
-            let source = self.open_or_list(key, base).await?;
+            let source = self.open_source_or_quarantine(key, base).await?;
             if max.offset >= from {
-                let walk = self.walk_from(&source, max.offset).await?;
-                let found = self.scan_segment(&source, walk, from, Wanted::Max(max.timestamp)).await?;
+                let walk = self.start_header_walk(&source, max.offset).await?;
+                let found = self
+                    .scan_segment_for_time(&source, walk, from, TimestampQuery::Max(max.timestamp))
+                    .await?;
                 // No remaining segment has a larger maximum.
                 if found.is_some() {
                     return Ok(best.into_iter().chain(found).max_by_key(|f| rank(f.timestamp, f.offset)));
                 }
             }
-            let scanned = self.largest_left(&source, from.max(base)).await?;
+            let scanned = self.scan_max_timestamp(&source, from.max(base)).await?;
             best = best.into_iter().chain(scanned).max_by_key(|f| rank(f.timestamp, f.offset));
             visited.insert(base);
         }
     }
 
     /// Returns the first record with the largest timestamp among the batches not yet written to a segment.
-    fn unwritten_max(&self, key: PartitionKey, from: Offset) -> Option<TimedOffset> {
+    fn max_timestamp_in_tail(&self, key: PartitionKey, from: Offset) -> Option<TimedOffset> {
         let state = self.inner.state.borrow();
         let unwritten = || state.by_key(key).into_iter().flat_map(|p| p.tail.unwritten());
         let exact = |batch: &TailBatch<D::Chunk>| {
             let bytes: Vec<u8> = batch.slices.iter().flat_map(|s| s.iter().copied()).collect();
-            times::first_of_max(&bytes, from, INFLATE_BYTES_MAX)
+            times::first_of_max(&bytes, from, DECOMPRESSED_BYTES_MAX)
         };
         // At most one batch straddles the log start offset.
         let partial = unwritten().find(|b| b.base_offset < from && b.last_offset >= from).and_then(exact);
@@ -140,7 +150,7 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// See [`FetchError`].
     pub async fn time_at(&self, key: PartitionKey, from: Offset) -> Result<Option<i64>, FetchError> {
-        self.steady(key, async || self.find_time_at(key, from).await).await
+        self.read_at_stable_revision(key, async || self.find_time_at(key, from).await).await
     }
 
     async fn find_time_at(&self, key: PartitionKey, from: Offset) -> Result<Option<i64>, FetchError> {
@@ -150,12 +160,12 @@ impl<D: Disk> Shard<D> {
             if from >= bounds.high_watermark {
                 return Ok(None);
             }
-            if self.is_hot(key, from) {
+            if self.is_in_memory(key, from) {
                 let partition = self.hosted(key)?;
-                break partition.tail.from(from).next().map(TailBatch::header);
+                break partition.tail.iter_from(from).next().map(TailBatch::header);
             }
-            let source = self.source_of(key, from).await?;
-            if let Some(batch) = self.first_intact(&source, from).await? {
+            let source = self.open_source_containing(key, from).await?;
+            if let Some(batch) = self.first_valid_batch(&source, from).await? {
                 break BatchHeader::peek(&batch).copied();
             }
             // The rest of the segment was removed by compaction, or is corrupt.
@@ -173,16 +183,16 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Returns the segment's first valid batch that ends at or after `from`, if any.
-    async fn first_intact(
+    async fn first_valid_batch(
         &self,
         source: &SegmentSource<D>,
         from: Offset,
     ) -> Result<Option<Vec<u8>>, FetchError> {
-        let mut walk = self.walk_from(source, from).await?;
+        let mut walk = self.start_header_walk(source, from).await?;
         while let Some(found) =
             self.find_batch(source, &mut walk, |found| found.header.last_offset() >= from).await?
         {
-            if let Some(batch) = self.whole_batch(source, &mut walk, &found).await? {
+            if let Some(batch) = self.read_verified_batch(source, &mut walk, &found).await? {
                 return Ok(Some(batch));
             }
         }
@@ -198,50 +208,50 @@ impl<D: Disk> Shard<D> {
         target: i64,
     ) -> Result<HeaderWalk, FetchError> {
         let start = from.max(source.base);
-        let Some(entry) = self.indexed_time(source, target).await? else {
-            return self.walk_from(source, start).await;
+        let Some(entry) = self.search_time_index(source, target).await? else {
+            return self.start_header_walk(source, start).await;
         };
         let indexed = entry.offset(source.base);
         if indexed <= start {
-            return self.walk_from(source, start).await;
+            return self.start_header_walk(source, start).await;
         }
-        let mut walk = self.walk_from(source, indexed).await?;
+        let mut walk = self.start_header_walk(source, indexed).await?;
         let found = self.find_batch(source, &mut walk, |found| found.header.last_offset() >= indexed).await?;
         let agrees = found.is_some_and(|f| f.header.max_timestamp() == entry.timestamp);
-        if agrees { Ok(walk) } else { self.walk_from(source, start).await }
+        if agrees { Ok(walk) } else { self.start_header_walk(source, start).await }
     }
 
-    async fn scan_segment(
+    async fn scan_segment_for_time(
         &self,
         source: &SegmentSource<D>,
         mut walk: HeaderWalk,
         from: Offset,
-        query: Wanted,
+        query: TimestampQuery,
     ) -> Result<Option<TimedOffset>, FetchError> {
         while let Some(found) =
-            self.find_batch(source, &mut walk, |found| query.may_hold(&found.header, from)).await?
+            self.find_batch(source, &mut walk, |found| query.may_contain(&found.header, from)).await?
         {
-            let Some(batch) = self.whole_batch(source, &mut walk, &found).await? else { continue };
+            let Some(batch) = self.read_verified_batch(source, &mut walk, &found).await? else { continue };
             if let Some(found) = query.find(&batch, from) {
                 return Ok(Some(found));
             }
-            walk.pass(&found);
+            walk.advance_past(&found);
         }
         Ok(None)
     }
 
     /// Returns the segment's first record with the largest timestamp at or after offset `from`, by scanning all batch
     /// headers from there.
-    async fn largest_left(
+    async fn scan_max_timestamp(
         &self,
         source: &SegmentSource<D>,
         from: Offset,
     ) -> Result<Option<TimedOffset>, FetchError> {
         let mut best = None::<TimedOffset>;
-        for _ in 0..EXAMINED_MAX {
+        for _ in 0..CORRUPTIONS_PER_READ_MAX {
             // The candidates are the batch that straddles `from`, and the first later batch with the largest timestamp.
             let mut candidates: [Option<(HeaderWalk, Found)>; 2] = [None, None];
-            let mut walk = self.walk_from(source, from).await?;
+            let mut walk = self.start_header_walk(source, from).await?;
             while let Some(found) =
                 self.find_batch(source, &mut walk, |found| found.header.last_offset() >= from).await?
             {
@@ -251,7 +261,7 @@ impl<D: Disk> Shard<D> {
                 if first && found.header.record_count() != 0 {
                     candidates[slot] = Some((walk, found));
                 }
-                walk.pass(&found);
+                walk.advance_past(&found);
             }
             let mut all_valid = true;
             for (mut walk, found) in candidates.into_iter().flatten() {
@@ -259,9 +269,9 @@ impl<D: Disk> Shard<D> {
                 if best.is_some_and(|best| best.timestamp >= time) {
                     continue;
                 }
-                match self.whole_batch(source, &mut walk, &found).await? {
+                match self.read_verified_batch(source, &mut walk, &found).await? {
                     Some(batch) => {
-                        let exact = times::first_of_max(&batch, from, INFLATE_BYTES_MAX);
+                        let exact = times::first_of_max(&batch, from, DECOMPRESSED_BYTES_MAX);
                         let better =
                             |exact: &TimedOffset| best.is_none_or(|best| best.timestamp < exact.timestamp);
                         best = exact.filter(better).or(best);
@@ -278,23 +288,23 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Opens the segment at `base`. If its file is missing or unreadable, quarantines it and returns `None`.
-    async fn source_or_list(
+    async fn open_source_if_readable(
         &self,
         key: PartitionKey,
         base: Offset,
     ) -> Result<Option<SegmentSource<D>>, FetchError> {
         let revision = self.hosted(key)?.revision;
-        match self.source(key, base).await {
+        match self.open_source(key, base).await {
             Ok(source) => Ok(Some(source)),
             Err(FetchError::Disk(error)) => {
-                self.list_unopened(key, revision, base, error)?;
+                self.quarantine_segment(key, revision, base, error)?;
                 Ok(None)
             }
             Err(error) => Err(error),
         }
     }
 
-    fn scan_tail(&self, key: PartitionKey, from: Offset, target: i64) -> Option<TimedOffset> {
+    fn scan_tail_for_time(&self, key: PartitionKey, from: Offset, target: i64) -> Option<TimedOffset> {
         let state = self.inner.state.borrow();
         state.by_key(key)?.tail.iter().find_map(|batch| {
             let header = batch.header();
@@ -302,29 +312,30 @@ impl<D: Disk> Shard<D> {
                 return None;
             }
             let bytes: Vec<u8> = batch.slices.iter().flat_map(|s| s.iter().copied()).collect();
-            times::first_at_or_after(&bytes, from, target, INFLATE_BYTES_MAX)
+            times::first_at_or_after(&bytes, from, target, DECOMPRESSED_BYTES_MAX)
         })
     }
 }
 
-impl Wanted {
+impl TimestampQuery {
     fn target(self) -> i64 {
         match self {
-            Wanted::Since(target) | Wanted::Max(target) => target,
+            TimestampQuery::Since(target) | TimestampQuery::Max(target) => target,
         }
     }
 
-    fn may_hold(self, header: &BatchHeader, from: Offset) -> bool {
+    fn may_contain(self, header: &BatchHeader, from: Offset) -> bool {
         times::may_hold(header, from, self.target())
     }
 
     /// Finds the matching record within a candidate batch.
     fn find(self, batch: &[u8], from: Offset) -> Option<TimedOffset> {
         match self {
-            Wanted::Since(target) => times::first_at_or_after(batch, from, target, INFLATE_BYTES_MAX),
-            Wanted::Max(target) => {
-                times::first_of_max(batch, from, INFLATE_BYTES_MAX).filter(|found| found.timestamp >= target)
+            TimestampQuery::Since(target) => {
+                times::first_at_or_after(batch, from, target, DECOMPRESSED_BYTES_MAX)
             }
+            TimestampQuery::Max(target) => times::first_of_max(batch, from, DECOMPRESSED_BYTES_MAX)
+                .filter(|found| found.timestamp >= target),
         }
     }
 }

@@ -4,25 +4,29 @@ use super::report::RecoveryReport;
 use super::state::Recovery;
 use crate::base::{Bug, CoreId, Now, Offset, planted};
 use crate::io::{Disk, DiskResult};
-use crate::journal::{BatchPlace, Entry, EntryKind, LogEnd, ShownTo};
+use crate::journal::{BatchPlacement, EntryKind, HighWatermarkEntry, JournalEntry, LogEnd};
 use crate::log::segments::{Applied, Place};
 use crate::partition::hosted::Partition;
-use crate::partition::tail::{Held, TailBatch};
+use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::record::{EndMarker, HEADER_BYTES};
-use crate::shard::journal::extents::is_placed;
+use crate::shard::journal::extents::recover_extent;
 use crate::shard::journal::flight::slices_of;
 
 impl<D: Disk> Recovery<D> {
     /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
     /// the segment. If they did not, the partition's log ends before it.
-    pub(super) async fn is_whole(&mut self, core: CoreId, entry: &Entry<'_>) -> DiskResult<bool> {
+    pub(super) async fn is_entry_complete(
+        &mut self,
+        core: CoreId,
+        entry: &JournalEntry<'_>,
+    ) -> DiskResult<bool> {
         let place = &entry.place;
         let Some(extent) = entry.extent() else { return Ok(true) };
-        if self.ended.contains(&place.key) || !self.continues(core, place) {
+        if self.ended.contains(&place.key) || !self.continues_log(core, place) {
             return Ok(true);
         }
         self.report.extents_read += 1;
-        if planted(Bug::ResurrectRecycled) || is_placed(&self.disk, place, &extent).await? {
+        if planted(Bug::ResurrectRecycled) || recover_extent(&self.disk, place, &extent).await? {
             return Ok(true);
         }
         self.report.extents_torn += 1;
@@ -31,20 +35,20 @@ impl<D: Disk> Recovery<D> {
     }
 
     /// Whether an entry at `place` would be the next batch of its partition.
-    fn continues(&self, core: CoreId, place: &BatchPlace) -> bool {
+    fn continues_log(&self, core: CoreId, place: &BatchPlacement) -> bool {
         let Some(owner) = self.owner.get(&place.key) else { return false };
         if self.old_owner.get(&place.key).is_some_and(|old| *old != core) {
             return false;
         }
         let state = self.shards[owner].inner.state.borrow();
         state.by_key(place.key).is_some_and(|p| {
-            p.generation == place.generation && !p.fenced && p.head.end() == place.base_offset
+            p.generation == place.generation && !p.quarantined && p.head.end() == place.base_offset
         })
     }
 
     /// Checks a log end offset that a frame recorded for the frame before it. A recovered log that ends earlier has
     /// lost records in a corrupt or unflushed frame.
-    pub(super) fn hear_of_end(&mut self, core: CoreId, sequence: u64, recorded: &LogEnd) {
+    pub(super) fn check_log_end(&mut self, core: CoreId, sequence: u64, recorded: &LogEnd) {
         let key = recorded.key();
         let Some(owner) = self.owner.get(&key) else { return };
         let is_from_other_core = self.old_owner.get(&key).is_some_and(|old| *old != core);
@@ -53,29 +57,35 @@ impl<D: Disk> Recovery<D> {
         let Some(partition) = state.partition(slot) else { return };
         let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head.end() };
         let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation, end);
-        if is_recovered || partition.fenced || self.ended.contains(&key) {
+        if is_recovered || partition.quarantined || self.ended.contains(&key) {
             return;
         }
         if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
             self.ended.insert(key);
         } else {
-            fence(partition, sequence, &mut self.report);
+            quarantine(partition, sequence, &mut self.report);
         }
     }
 
     /// Restores a high watermark from a frame or checkpoint, regardless of which core owned the partition then.
-    pub(super) fn hear_of_shown(&mut self, watermark: &ShownTo) {
+    pub(super) fn restore_high_watermark(&mut self, watermark: &HighWatermarkEntry) {
         let Some(owner) = self.owner.get(&watermark.key()) else { return };
         let mut state = self.shards[owner].inner.state.borrow_mut();
         if let Some(slot) = state.slot(watermark.key())
             && let Some(partition) = state.partition(slot)
         {
-            partition.recall_shown(watermark);
+            partition.recover_high_watermark(watermark);
         }
     }
 
     /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log.
-    pub(super) fn apply(&mut self, core: CoreId, sequence: u64, entry: &Entry<'_>, chunks: &[D::Chunk]) {
+    pub(super) fn apply(
+        &mut self,
+        core: CoreId,
+        sequence: u64,
+        entry: &JournalEntry<'_>,
+        chunks: &[D::Chunk],
+    ) {
         let place = &entry.place;
         let Some(owner) = self.owner.get(&place.key) else { return };
         // Only the journal of the core that stored the partition's state may extend its log.
@@ -89,8 +99,8 @@ impl<D: Disk> Recovery<D> {
         if is_from_other_core || place.generation != partition.generation || entry.kind == EntryKind::State {
             // A lower generation predates a truncation or a move to another core. A higher one means that the state
             // entry which started it was lost to corruption.
-            if place.generation > partition.generation && !partition.fenced {
-                fence(partition, sequence, &mut self.report);
+            if place.generation > partition.generation && !partition.quarantined {
+                quarantine(partition, sequence, &mut self.report);
             }
             return;
         }
@@ -98,23 +108,23 @@ impl<D: Disk> Recovery<D> {
         if entry.kind == EntryKind::LogStart {
             // This also applies to a quarantined partition, so that deleted records stay deleted.
             if place.base_offset <= partition.head.end() {
-                partition.ends.raise_log_start(place.base_offset);
+                partition.offsets.raise_log_start(place.base_offset);
             } else if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
                 // The deleted records were never flushed and are lost. Keep the maximum, because of two concurrent
                 // deletions the later one may have the lower offset.
-                let start = self.starts.entry(place.key).or_default();
+                let start = self.resume_offsets.entry(place.key).or_default();
                 *start = place.base_offset.max(*start);
                 self.ended.insert(place.key);
             } else {
-                partition.ends.raise_log_start(partition.head.end());
+                partition.offsets.raise_log_start(partition.head.end());
                 // Consumers could see offsets up to this one, so appending below it would reuse offsets.
-                if !partition.fenced {
-                    fence(partition, sequence, &mut self.report);
+                if !partition.quarantined {
+                    quarantine(partition, sequence, &mut self.report);
                 }
             }
             return;
         }
-        if partition.fenced || self.ended.contains(&place.key) {
+        if partition.quarantined || self.ended.contains(&place.key) {
             return;
         }
         let Some(header) = entry.header() else { return };
@@ -124,14 +134,14 @@ impl<D: Disk> Recovery<D> {
         let applied = at.ok().map(|at| partition.head.apply(header, at, now, interval));
         match applied {
             Some(Ok(Applied::Already)) => return,
-            Some(Ok(_)) => partition.ends.append_to(partition.head.end()),
+            Some(Ok(_)) => partition.offsets.append_to(partition.head.end()),
             // Earlier batches of this relaxed topic were never flushed and are lost.
             Some(Err(_)) if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() => {
                 self.ended.insert(place.key);
                 return;
             }
             Some(Err(_)) | None => {
-                fence(partition, sequence, &mut self.report);
+                quarantine(partition, sequence, &mut self.report);
                 return;
             }
         }
@@ -145,8 +155,12 @@ impl<D: Disk> Recovery<D> {
         if !planted(Bug::ReplayWithoutEpochs) {
             partition.epochs.assign(place.leader_epoch, place.base_offset);
         }
-        let held = if entry.kind == EntryKind::Extent { Held::Ends } else { Held::Whole };
-        partition.show(TailBatch {
+        let held = if entry.kind == EntryKind::Extent {
+            TailBatchLayout::HeadAndTail
+        } else {
+            TailBatchLayout::Whole
+        };
+        partition.on_durable(TailBatch {
             base_offset: place.base_offset,
             last_offset: place.last_offset,
             max_timestamp: header.max_timestamp(),
@@ -155,24 +169,24 @@ impl<D: Disk> Recovery<D> {
             bytes: bytes as u32,
             sequence,
             slices: slices_of(chunks, entry.at, entry.payload.len()),
-            held,
+            layout: held,
         });
         state.tails.push(sequence, Vec::new(), bytes);
         state.mark_dirty(slot);
         state.segments.force(0, [slot]);
         self.report.batches += 1;
-        self.report.extents += u64::from(held == Held::Ends);
+        self.report.extents += u64::from(held == TailBatchLayout::HeadAndTail);
         self.report.bytes += entry.payload.len() as u64;
     }
 }
 
 /// Quarantines a partition whose journal entries do not continue its recovered log.
-fn fence<D: Disk>(partition: &mut Partition<D>, sequence: u64, report: &mut RecoveryReport) {
+fn quarantine<D: Disk>(partition: &mut Partition<D>, sequence: u64, report: &mut RecoveryReport) {
     tracing::error!(
         partition = %partition.key,
         sequence,
         "quarantined a partition with records missing from the journal; its data is kept, but it rejects appends"
     );
-    partition.fenced = true;
-    report.partitions_damaged.push(partition.key);
+    partition.quarantined = true;
+    report.partitions_quarantined.push(partition.key);
 }

@@ -39,7 +39,7 @@ pub enum RecoveryError {
     JournalHeader(FileName),
     /// The file uses a newer format than this version supports.
     #[error("{0} has a newer format: use the version of Ringlog that wrote it")]
-    Newer(FileName),
+    NewerFormat(FileName),
 }
 
 /// What recovery does when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
@@ -63,7 +63,7 @@ impl LossPolicy {
                 RecoveryError::NoCheckpoint(_)
                 | RecoveryError::JournalGap { .. }
                 | RecoveryError::JournalHeader(_) => true,
-                RecoveryError::Newer(_) => false,
+                RecoveryError::NewerFormat(_) => false,
             }
     }
 }

@@ -15,13 +15,13 @@
 //! | `error` | recovery errors and their remedies |
 
 mod apply;
-mod conclude;
-pub(super) mod cores_gone;
 pub(super) mod error;
-mod make_sure;
-mod places;
+mod finish;
+mod ownership;
 pub(super) mod recover;
+pub(super) mod removed_cores;
 pub(super) mod replay;
 pub(super) mod replay_file;
 pub(super) mod report;
+mod stabilize;
 mod state;

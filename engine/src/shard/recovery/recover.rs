@@ -11,9 +11,9 @@
 //! stored with the core that owns it, which `ownership` checks. Otherwise all journals are first replayed together.
 
 use super::error::{LossPolicy, RecoveryError};
-use super::places::{checkpoints, is_in_place};
-use super::replay::{FrameReader, Included, ReadFrame, kept_aside};
-use super::replay_file::PassedOver;
+use super::ownership::{can_recover_independently, read_checkpoints};
+use super::replay::{CheckpointCoverage, FrameReader, ReadFrame, set_aside_name};
+use super::replay_file::SkippedBlocks;
 use super::report::RecoveryReport;
 use super::state::Recovery;
 use crate::base::{CoreId, Now, PartitionKey};
@@ -21,27 +21,27 @@ use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHAR
 use crate::journal::file_number;
 use crate::partition::assignment::HostedPartition;
 use crate::shard::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
-use crate::shard::checkpoint::newest::{Newest, newest};
+use crate::shard::checkpoint::newest::{NewestCheckpoint, newest};
 use crate::shard::state::Shard;
 
 /// Replayed batches are written to segments once they and the read buffers use more than 1/N of the pool.
 const REPLAY_SHARE: usize = 4;
 
 /// Proof that a core can recover from its own checkpoint and journal. Returned by [`prepare_recovery`].
-pub struct OwnJournal {
+pub struct CoreJournal {
     core: CoreId,
     /// The core's checkpoint, if it has already been read.
-    newest: Option<Newest>,
+    newest: Option<NewestCheckpoint>,
     /// An earlier replay of all journals during this start found corrupt frames.
-    is_damaged: bool,
+    had_corrupt_frames: bool,
     policy: LossPolicy,
 }
 
-impl OwnJournal {
+impl CoreJournal {
     /// Whether this core may have lost records without a gap that reveals the loss.
     #[must_use]
-    pub fn is_damaged(&self) -> bool {
-        self.is_damaged
+    pub fn had_corrupt_frames(&self) -> bool {
+        self.had_corrupt_frames
     }
 }
 
@@ -53,10 +53,10 @@ impl OwnJournal {
 pub async fn recover<D: Disk>(
     disk: &D,
     hosted: impl Iterator<Item = HostedPartition>,
-    journal: OwnJournal,
+    journal: CoreJournal,
     now: Now,
 ) -> Result<(Shard<D>, RecoveryReport), RecoveryError> {
-    let OwnJournal { core, newest: read, policy, .. } = journal;
+    let CoreJournal { core, newest: read, policy, .. } = journal;
     let read = match read {
         Some(read) => read,
         None => newest(disk, core, policy).await?,
@@ -78,21 +78,21 @@ pub async fn recover<D: Disk>(
 ///
 /// # Errors
 /// See [`RecoveryError`]. No data is lost, because the journals are kept until the new checkpoints are durable.
-pub async fn settle_places<D: Disk>(
+pub async fn prepare_recovery<D: Disk>(
     disk: &D,
     hosted: &[HostedPartition],
     cores: u16,
     never_moved: impl Fn(PartitionKey) -> bool,
     policy: LossPolicy,
     now: Now,
-) -> Result<(Vec<OwnJournal>, Option<RecoveryReport>), RecoveryError> {
-    let mut found = checkpoints(disk, policy).await?;
+) -> Result<(Vec<CoreJournal>, Option<RecoveryReport>), RecoveryError> {
+    let mut found = read_checkpoints(disk, policy).await?;
     let all = (0..cores).map(CoreId);
-    if is_in_place(&found, hosted, cores, never_moved) {
-        let own = |core| OwnJournal {
+    if can_recover_independently(&found, hosted, cores, never_moved) {
+        let own = |core| CoreJournal {
             core,
             newest: Some(found.remove(&core).unwrap_or_default()),
-            is_damaged: false,
+            had_corrupt_frames: false,
             policy,
         };
         return Ok((all.map(own).collect(), None));
@@ -100,9 +100,9 @@ pub async fn settle_places<D: Disk>(
     let mut recovery =
         Recovery::assemble(disk, hosted.iter().cloned(), found, all.clone(), policy, now).await?;
     recovery.run(policy).await?;
-    let is_damaged = recovery.report.frames_damaged > 0;
+    let is_damaged = recovery.report.frames_corrupt > 0;
     Ok((
-        all.map(|core| OwnJournal { core, newest: None, is_damaged, policy }).collect(),
+        all.map(|core| CoreJournal { core, newest: None, had_corrupt_frames: is_damaged, policy }).collect(),
         Some(recovery.report),
     ))
 }
@@ -110,29 +110,32 @@ pub async fn settle_places<D: Disk>(
 impl<D: Disk> Recovery<D> {
     async fn run(&mut self, policy: LossPolicy) -> Result<(), RecoveryError> {
         for watermark in self
-            .old
+            .old_checkpoints
             .values_mut()
-            .flat_map(|checkpoint| std::mem::take(&mut checkpoint.shown))
+            .flat_map(|checkpoint| std::mem::take(&mut checkpoint.high_watermarks))
             .collect::<Vec<_>>()
         {
-            self.hear_of_shown(&watermark);
+            self.restore_high_watermark(&watermark);
         }
         // A state entry supersedes its partition's earlier entries in every journal, so collect them all first.
         let mut readers = Vec::new();
-        for core in self.old.keys().copied().collect::<Vec<_>>() {
-            let included = Included { up_to: self.old[&core].included, older: self.older.contains(&core) };
+        for core in self.old_checkpoints.keys().copied().collect::<Vec<_>>() {
+            let included = CheckpointCoverage {
+                up_to: self.old_checkpoints[&core].included,
+                may_be_older: self.on_older_checkpoint.contains(&core),
+            };
             let mut reader = FrameReader::open_with(&self.disk, core, included, policy).await?;
-            reader.renew_headers().await?;
+            reader.rewrite_headers().await?;
             let states = reader.states().await?;
             if !states.is_empty() {
-                reader.renew_states().await?;
+                reader.rewrite_unflushed_states().await?;
             }
-            for unreadable in reader.put_unread_aside().await? {
-                self.tell_passed_over(&unreadable);
-                self.keeps_damaged.insert(core);
-                self.has_void = true;
+            for unreadable in reader.set_aside_unreadable().await? {
+                self.report_skipped(&unreadable);
+                self.cores_with_corrupt_files.insert(core);
+                self.has_abandoned_frames = true;
             }
-            self.restate(core, states);
+            self.apply_states(core, states);
             readers.push((core, reader));
         }
         for (core, reader) in readers {
@@ -143,46 +146,49 @@ impl<D: Disk> Recovery<D> {
             self.preserve_after_loss().await?;
         }
         self.quarantine_after_loss();
-        self.leave_emptied();
-        self.remove_cut().await?;
+        self.roll_emptied_logs();
+        self.remove_truncated_segments().await?;
         self.checkpoint().await?;
         Ok(())
     }
 
     /// Replays one old core's journal in sequence order.
     async fn replay(&mut self, core: CoreId, mut reader: FrameReader<D>) -> Result<(), RecoveryError> {
-        let included = self.old[&core].included;
+        let included = self.old_checkpoints[&core].included;
         let mut reached = included;
         while let Some(frame) = reader.next().await? {
             match frame {
-                ReadFrame::Frame { sequence, view, bytes, proven } => {
+                ReadFrame::Frame { sequence, view, bytes, is_flushed: proven } => {
                     if sequence <= included {
                         continue;
                     }
                     reached = sequence;
                     self.report.frames += 1;
-                    let chunks = self.hold(bytes, proven).await?;
+                    let chunks = self.buffer_frame(bytes, proven).await?;
                     for entry in view.entries() {
                         // These end offsets describe the previous frame. If the checkpoint covers that frame it takes
                         // precedence, because the partition may have moved in and out again.
                         if sequence > included + 1 {
-                            entry.ends().iter().for_each(|end| self.hear_of_end(core, sequence, end));
+                            entry.log_ends().iter().for_each(|end| self.check_log_end(core, sequence, end));
                         }
-                        entry.shown().iter().for_each(|watermark| self.hear_of_shown(watermark));
-                        if proven || self.is_whole(core, &entry).await? {
+                        entry
+                            .high_watermarks()
+                            .iter()
+                            .for_each(|watermark| self.restore_high_watermark(watermark));
+                        if proven || self.is_entry_complete(core, &entry).await? {
                             self.apply(core, sequence, &entry, &chunks);
                         }
                     }
                 }
-                ReadFrame::Damaged { sequence, file, .. } => {
-                    self.report.frames_damaged += 1;
+                ReadFrame::Corrupt { sequence, file, .. } => {
+                    self.report.frames_corrupt += 1;
                     tracing::error!(
                         core = core.0,
                         sequence,
                         %file,
                         "a flushed journal frame is corrupt; keeping the file and quarantining the affected partitions"
                     );
-                    self.damaged.insert(file);
+                    self.corrupt_files.insert(file);
                 }
                 ReadFrame::Unflushed { sequence } => {
                     self.report.frames_unflushed += 1;
@@ -194,31 +200,31 @@ impl<D: Disk> Recovery<D> {
                 }
             }
             // Free memory for reading the next frame.
-            if self.pending() > 0 && self.used() > self.disk.pool_size() / REPLAY_SHARE {
+            if self.unwritten_bytes() > 0 && self.pool_bytes_used() > self.disk.pool_size() / REPLAY_SHARE {
                 self.write_all().await?;
             }
         }
         let end = reader.end();
         self.report.journals += end.files;
-        self.report.journals_kept += end.kept_aside;
-        if end.kept_aside > 0 {
-            self.keeps_damaged.insert(core);
+        self.report.journals_set_aside += end.files_set_aside;
+        if end.files_set_aside > 0 {
+            self.cores_with_corrupt_files.insert(core);
         }
-        self.damaged.extend(end.to_keep);
+        self.corrupt_files.extend(end.to_set_aside);
         self.report.torn |= end.torn;
-        self.has_void |= end.has_void;
+        self.has_abandoned_frames |= end.has_abandoned_frames;
         self.sequence_max = self.sequence_max.max(end.sequence_max);
         self.sequence_reached = self.sequence_reached.min(reached);
         self.frames_max = self.frames_max.max(end.frames_max);
         self.incarnation_max = self.incarnation_max.max(end.incarnation_max);
-        for file in end.headers_damaged {
+        for file in end.headers_corrupt {
             tracing::error!(%file, "journal file header is corrupt; reconstructed it from the first frame");
         }
-        for skipped in end.passed_over {
+        for skipped in end.skipped {
             if end.loss.is_none() {
-                self.tell_passed_over(&skipped);
+                self.report_skipped(&skipped);
             }
-            self.damaged.insert(skipped.file);
+            self.corrupt_files.insert(skipped.file);
         }
         self.losses.extend(end.loss.map(|loss| (core, loss)));
         Ok(())
@@ -229,13 +235,13 @@ impl<D: Disk> Recovery<D> {
     async fn preserve_after_loss(&mut self) -> DiskResult<()> {
         for &core in self.losses.keys() {
             let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
-            self.damaged.extend(names.filter(|name| file_number(name.base()).is_some()));
+            self.corrupt_files.extend(names.filter(|name| file_number(name.base()).is_some()));
             // Copied, not renamed: after a crash here, the next start must detect the same loss.
             for name in [file_name(core, 0), file_name(core, 1)] {
                 match self.disk.read_small(&name, CHECKPOINT_BYTES_MAX as usize).await {
                     Ok(Some(bytes)) => {
                         // The checksum in the name keeps a later recovery from overwriting this copy.
-                        let copy = format!("{}.{:08x}", kept_aside(&name), crc32c::crc32c(&bytes));
+                        let copy = format!("{}.{:08x}", set_aside_name(&name), crc32c::crc32c(&bytes));
                         self.disk.replace(&FileName::new(copy), bytes).await?;
                     }
                     Ok(None) => {}
@@ -253,11 +259,11 @@ impl<D: Disk> Recovery<D> {
     /// survives a second crash before the cluster has learned of the loss.
     fn quarantine_after_loss(&mut self) {
         let Some((_, cause)) = self.losses.pop_first() else { return };
-        self.has_void = true;
+        self.has_abandoned_frames = true;
         for shard in self.shards.values() {
             for partition in shard.inner.state.borrow_mut().partitions.iter_mut().flatten() {
-                if !std::mem::replace(&mut partition.fenced, true) {
-                    self.report.partitions_damaged.push(partition.key);
+                if !std::mem::replace(&mut partition.quarantined, true) {
+                    self.report.partitions_quarantined.push(partition.key);
                 }
             }
         }
@@ -269,7 +275,7 @@ impl<D: Disk> Recovery<D> {
             RecoveryError::JournalHeader(file) => format!("{file} is corrupt"),
             error => error.to_string(),
         };
-        let partitions = self.report.partitions_damaged.len();
+        let partitions = self.report.partitions_quarantined.len();
         tracing::error!(
             partitions,
             cause,
@@ -277,14 +283,14 @@ impl<D: Disk> Recovery<D> {
         );
     }
 
-    fn tell_passed_over(&mut self, PassedOver { file, why }: &PassedOver) {
+    fn report_skipped(&mut self, SkippedBlocks { file, why }: &SkippedBlocks) {
         tracing::error!(%file, "journal file has unreadable blocks, but no durable records were lost: {why}; check the disk");
-        self.report.passed_over += 1;
+        self.report.unreadable_skipped += 1;
     }
 
     /// Copies a frame into buffers, where its batches wait for the segment writer. If the pool is too full, pending
     /// batches are written out first. A frame that still does not fit is allocated outside the pool, one at a time.
-    async fn hold(&self, frame: &[u8], is_flushed: bool) -> DiskResult<Vec<D::Chunk>> {
+    async fn buffer_frame(&self, frame: &[u8], is_flushed: bool) -> DiskResult<Vec<D::Chunk>> {
         let disk = &self.disk;
         // Verifying extents needs one more buffer.
         let headroom = disk.pool_size() / WRITER_SHARE + if is_flushed { 0 } else { IO_BYTES_MAX };
@@ -302,11 +308,11 @@ impl<D: Disk> Recovery<D> {
         Ok(chunks.collect())
     }
 
-    fn used(&self) -> usize {
+    fn pool_bytes_used(&self) -> usize {
         self.disk.pool_size() - self.disk.pool_free()
     }
 
-    fn pending(&self) -> usize {
+    fn unwritten_bytes(&self) -> usize {
         self.shards.values().map(|s| s.inner.state.borrow().tails.unwritten()).sum()
     }
 

@@ -19,32 +19,34 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use super::error::{LossPolicy, RecoveryError};
-use super::replay_file::{File, Opened, PassedOver, Window, open_journal};
+use super::replay_file::{JournalHeaderState, JournalReadWindow, ReplayFile, SkippedBlocks, open_journal};
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, FileName, Open};
 use crate::journal::{
-    EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, ScanEnd, Verdict,
-    file_number, judge, next_incarnation,
+    EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, ScanEnd,
+    ScanVerdict, classify_scan_end, file_number, next_incarnation,
 };
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::decode_state;
 
 /// The name prefix of a journal file that is set aside because it is corrupt or partly unreadable.
-const KEPT_ASIDE: &str = "damaged-";
+const SET_ASIDE_PREFIX: &str = "damaged-";
 
 /// Returns the name under which a journal file is set aside. An empty file of this name is created before the
 /// checkpoints that cover the corruption, so that a crash before the rename cannot hide it.
-pub(crate) fn kept_aside(file: &FileName) -> FileName {
-    file.parent().expect("a journal file has a directory").join(format_args!("{KEPT_ASIDE}{}", file.base()))
+pub(crate) fn set_aside_name(file: &FileName) -> FileName {
+    file.parent()
+        .expect("a journal file has a directory")
+        .join(format_args!("{SET_ASIDE_PREFIX}{}", file.base()))
 }
 
 /// The part of the journal that a core's checkpoint covers.
 #[derive(Clone, Copy, Debug)]
-pub struct Included {
+pub struct CheckpointCoverage {
     /// The sequence number of the last covered frame.
     pub up_to: u64,
     /// This may be the older of the two checkpoints, so the newer one may have released journal files for reuse.
-    pub older: bool,
+    pub may_be_older: bool,
 }
 
 /// With more unreadable blocks than this in one file, the disk is considered broken.
@@ -61,10 +63,10 @@ pub enum ReadFrame<'a> {
         /// The encoded frame, without padding.
         bytes: &'a [u8],
         /// Whether a flush mark covers the frame, including the blocks of its extents.
-        proven: bool,
+        is_flushed: bool,
     },
     /// A frame that was durable and is now corrupt.
-    Damaged {
+    Corrupt {
         /// The frame's sequence number.
         sequence: u64,
         /// The file that should contain the frame.
@@ -80,10 +82,10 @@ pub enum ReadFrame<'a> {
 }
 
 /// The result of `advance`.
-enum Met {
+enum ScanStep {
     /// The frame with this sequence number is verified and in the scratch buffer.
     Frame(u64),
-    Damaged {
+    Corrupt {
         sequence: u64,
         file: FileName,
         position: u64,
@@ -96,9 +98,9 @@ enum Met {
 pub struct ReplayEnd {
     pub(crate) files: u64,
     /// The number of files that earlier starts set aside.
-    pub(crate) kept_aside: u64,
+    pub(crate) files_set_aside: u64,
     /// Files still to be set aside, including those marked by an interrupted start.
-    pub(crate) to_keep: Vec<FileName>,
+    pub(crate) to_set_aside: Vec<FileName>,
     /// The highest sequence number in any frame or file header, including abandoned frames.
     pub(crate) sequence_max: u64,
     /// The maximum number of frames that fit in one file.
@@ -107,15 +109,15 @@ pub struct ReplayEnd {
     /// Whether frames that were never acknowledged as flushed follow the end of the journal.
     pub torn: bool,
     /// Whether the journal ends with an incomplete frame.
-    pub begun: bool,
+    pub has_partial_frame: bool,
     /// Whether a failed file contains frames that only a later file's header marks as abandoned.
-    pub(crate) has_void: bool,
+    pub(crate) has_abandoned_frames: bool,
     /// Files whose corrupt header was reconstructed from their first frame.
-    pub headers_damaged: Vec<FileName>,
+    pub headers_corrupt: Vec<FileName>,
     /// Files whose header was reconstructed because power failed before its deferred flush. This is not corruption.
-    pub(super) headers_late: Vec<FileName>,
+    pub(super) headers_unflushed: Vec<FileName>,
     /// Files with unreadable blocks that recovery does not need.
-    pub(crate) passed_over: Vec<PassedOver>,
+    pub(crate) skipped: Vec<SkippedBlocks>,
     /// The highest sequence number known to be flushed, from flush marks or other evidence.
     pub(super) flush_mark: u64,
     /// The first error that the [`LossPolicy`] tolerated.
@@ -133,16 +135,16 @@ impl ReplayEnd {
     }
 
     /// Records a file whose latest header never reached the disk. `header` is reconstructed from its first frame.
-    fn note_lost(&mut self, file: &FileName, header: FileHeader) {
+    fn record_lost_header(&mut self, file: &FileName, header: FileHeader) {
         let may_be_late = header.was_unflushed(header.first_sequence() - 1);
-        let files = if may_be_late { &mut self.headers_late } else { &mut self.headers_damaged };
+        let files = if may_be_late { &mut self.headers_unflushed } else { &mut self.headers_corrupt };
         files.push(file.clone());
     }
 
     /// The files whose header may have been reconstructed instead of read.
-    pub(super) fn stood_in_for(&self) -> impl Iterator<Item = &FileName> {
-        let skipped = self.passed_over.iter().map(|skipped| &skipped.file);
-        self.headers_damaged.iter().chain(&self.headers_late).chain(skipped)
+    pub(super) fn reconstructed_headers(&self) -> impl Iterator<Item = &FileName> {
+        let skipped = self.skipped.iter().map(|skipped| &skipped.file);
+        self.headers_corrupt.iter().chain(&self.headers_unflushed).chain(skipped)
     }
 }
 
@@ -150,10 +152,10 @@ impl ReplayEnd {
 /// reads, but only the methods in `stabilize` write to them. The caller logs any problems.
 pub struct FrameReader<D: Disk> {
     pub(super) disk: D,
-    pub(super) files: VecDeque<File<D>>,
+    pub(super) files: VecDeque<ReplayFile<D>>,
     /// Whether older journal files exist that did not need to be read.
-    pub(super) passed_older: bool,
-    window: Window<D>,
+    pub(super) skipped_older_files: bool,
+    window: JournalReadWindow<D>,
     scratch: Vec<u8>,
     /// The position of the next frame in the first of `files`.
     pub(super) position: u64,
@@ -161,7 +163,7 @@ pub struct FrameReader<D: Disk> {
     expected: u64,
     pub(super) core: CoreId,
     /// The frames that the checkpoint covers.
-    included: Included,
+    included: CheckpointCoverage,
     policy: LossPolicy,
     pub(super) end: ReplayEnd,
 }
@@ -171,7 +173,11 @@ impl<D: Disk> FrameReader<D> {
     ///
     /// # Errors
     /// See [`RecoveryError`].
-    pub async fn open(disk: &D, core: CoreId, included: Included) -> Result<FrameReader<D>, RecoveryError> {
+    pub async fn open(
+        disk: &D,
+        core: CoreId,
+        included: CheckpointCoverage,
+    ) -> Result<FrameReader<D>, RecoveryError> {
         FrameReader::open_with(disk, core, included, LossPolicy::Refuse).await
     }
 
@@ -179,7 +185,7 @@ impl<D: Disk> FrameReader<D> {
     pub(super) async fn open_with(
         disk: &D,
         core: CoreId,
-        included: Included,
+        included: CheckpointCoverage,
         policy: LossPolicy,
     ) -> Result<FrameReader<D>, RecoveryError> {
         let (mut files, mut frames) = (Vec::new(), Vec::new());
@@ -187,9 +193,11 @@ impl<D: Disk> FrameReader<D> {
         let mut end = ReplayEnd { sequence_max: up_to, flush_mark: up_to, ..ReplayEnd::default() };
         let entries = disk.list(&FileName::core_dir(core)).await?;
         for entry in &entries {
-            let aside = entry.name.base().strip_prefix(KEPT_ASIDE).filter(|base| file_number(base).is_some());
-            end.kept_aside += u64::from(aside.is_some());
-            end.to_keep.extend(entries.iter().map(|e| &e.name).find(|n| aside == Some(n.base())).cloned());
+            let aside =
+                entry.name.base().strip_prefix(SET_ASIDE_PREFIX).filter(|base| file_number(base).is_some());
+            end.files_set_aside += u64::from(aside.is_some());
+            end.to_set_aside
+                .extend(entries.iter().map(|e| &e.name).find(|n| aside == Some(n.base())).cloned());
             if file_number(entry.name.base()).is_none() {
                 continue;
             }
@@ -199,45 +207,45 @@ impl<D: Disk> FrameReader<D> {
                 Ok(opened) => opened,
                 Err(error) => {
                     end.tolerate(policy, error)?;
-                    end.to_keep.push(entry.name.clone());
+                    end.to_set_aside.push(entry.name.clone());
                     continue;
                 }
             };
-            let mut skip = |why| end.passed_over.push(PassedOver { file: entry.name.clone(), why });
+            let mut skip = |why| end.skipped.push(SkippedBlocks { file: entry.name.clone(), why });
             let header = match opened {
-                Opened::Used(header) => header,
-                Opened::FrameOfLater { header, frame } => {
+                JournalHeaderState::Valid(header) => header,
+                JournalHeaderState::OlderThanFrame { header, frame } => {
                     frames.push((files.len(), frame));
                     header
                 }
-                Opened::FrameForHeader(header) => {
-                    end.headers_damaged.push(entry.name.clone());
+                JournalHeaderState::Corrupt(header) => {
+                    end.headers_corrupt.push(entry.name.clone());
                     header
                 }
-                Opened::FrameBehindZeros(header) => {
-                    end.note_lost(&entry.name, header);
+                JournalHeaderState::Zeroed(header) => {
+                    end.record_lost_header(&entry.name, header);
                     header
                 }
-                Opened::FirstFrame(header) => {
+                JournalHeaderState::Unreadable(header) => {
                     skip("the header was reconstructed from the first frame");
                     header
                 }
-                Opened::NoFrame => {
+                JournalHeaderState::UnreadableUnused => {
                     skip("the file was never used");
                     continue;
                 }
                 // The file was preallocated but never used, or its reuse never began.
-                Opened::Unused => continue,
+                JournalHeaderState::Unused => continue,
             };
             end.incarnation_max = end.incarnation_max.max(header.incarnation());
             end.sequence_max = end.sequence_max.max(header.first_sequence().saturating_sub(1));
-            files.push(File { name: entry.name.clone(), handle, header, bytes: entry.len });
+            files.push(ReplayFile { name: entry.name.clone(), handle, header, bytes: entry.len });
         }
         for (index, frame) in frames {
             // Each use of a file has a unique incarnation. If another file has this one, the write was misdirected.
-            if files.iter().all(|f: &File<D>| f.header.incarnation() != frame.incarnation()) {
+            if files.iter().all(|f: &ReplayFile<D>| f.header.incarnation() != frame.incarnation()) {
                 let file = &mut files[index];
-                end.note_lost(&file.name, frame);
+                end.record_lost_header(&file.name, frame);
                 file.header = frame;
                 end.incarnation_max = end.incarnation_max.max(frame.incarnation());
                 end.sequence_max = end.sequence_max.max(frame.first_sequence().saturating_sub(1));
@@ -247,14 +255,14 @@ impl<D: Disk> FrameReader<D> {
         // A killed broker may not have flushed these files. Losing a header later would revive the abandoned frames of
         // earlier files, and records that become visible now would depend on the new checkpoint alone.
         if !files.is_empty() {
-            let handles: Vec<D::File> = files.iter().map(|f: &File<D>| f.handle.clone()).collect();
+            let handles: Vec<D::File> = files.iter().map(|f: &ReplayFile<D>| f.handle.clone()).collect();
             disk.flush_all(&handles).await?;
         }
         let mut files = VecDeque::from(files);
         let found = files.len();
         while files.get(1).is_some_and(|next| next.header.first_sequence() <= up_to + 1) {
             // A file that was replaced starting at its first frame must have failed.
-            end.has_void |= files[0].header.first_sequence() == up_to + 1;
+            end.has_abandoned_frames |= files[0].header.first_sequence() == up_to + 1;
             files.pop_front();
         }
         let passed_older = files.len() < found;
@@ -266,8 +274,8 @@ impl<D: Disk> FrameReader<D> {
         Ok(FrameReader {
             disk: disk.clone(),
             files,
-            passed_older,
-            window: Window::new(),
+            skipped_older_files: passed_older,
+            window: JournalReadWindow::new(),
             scratch: Vec::new(),
             position: FILE_HEADER_BYTES,
             expected,
@@ -286,11 +294,11 @@ impl<D: Disk> FrameReader<D> {
     pub async fn states(&self) -> Result<Vec<PartitionState>, RecoveryError> {
         let mut newest: FxHashMap<PartitionKey, PartitionState> = FxHashMap::default();
         // A reconstructed header does not say whether the file contains state entries.
-        let has_reconstructed_header = self.end.stood_in_for().next().is_some();
+        let has_reconstructed_header = self.end.reconstructed_headers().next().is_some();
         if !has_reconstructed_header && !self.files.iter().any(|file| file.header.may_hold_states()) {
             return Ok(Vec::new());
         }
-        let mut ahead = self.ahead();
+        let mut ahead = self.fork();
         while let Some(frame) = ahead.next().await? {
             let ReadFrame::Frame { sequence, view, .. } = frame else { continue };
             if sequence <= self.included.up_to {
@@ -308,7 +316,7 @@ impl<D: Disk> FrameReader<D> {
             }
             // The frame's checksum is valid, so a state that cannot be decoded must use a newer format.
             if let Some(file) = ahead.files.front().filter(|_| !is_known) {
-                return Err(RecoveryError::Newer(file.name.clone()));
+                return Err(RecoveryError::NewerFormat(file.name.clone()));
             }
         }
         let mut states: Vec<PartitionState> = newest.into_values().collect();
@@ -317,12 +325,12 @@ impl<D: Disk> FrameReader<D> {
     }
 
     /// Returns an independent reader at the same position.
-    pub(super) fn ahead(&self) -> FrameReader<D> {
+    pub(super) fn fork(&self) -> FrameReader<D> {
         FrameReader {
             disk: self.disk.clone(),
             files: self.files.clone(),
-            passed_older: self.passed_older,
-            window: Window::new(),
+            skipped_older_files: self.skipped_older_files,
+            window: JournalReadWindow::new(),
             scratch: Vec::new(),
             position: self.position,
             expected: self.expected,
@@ -346,17 +354,17 @@ impl<D: Disk> FrameReader<D> {
     pub async fn next(&mut self) -> Result<Option<ReadFrame<'_>>, RecoveryError> {
         let sequence = match self.advance().await? {
             None => return Ok(None),
-            Some(Met::Damaged { sequence, file, position }) => {
-                return Ok(Some(ReadFrame::Damaged { sequence, file, position }));
+            Some(ScanStep::Corrupt { sequence, file, position }) => {
+                return Ok(Some(ReadFrame::Corrupt { sequence, file, position }));
             }
-            Some(Met::Unflushed(sequence)) => return Ok(Some(ReadFrame::Unflushed { sequence })),
-            Some(Met::Frame(sequence)) => sequence,
+            Some(ScanStep::Unflushed(sequence)) => return Ok(Some(ReadFrame::Unflushed { sequence })),
+            Some(ScanStep::Frame(sequence)) => sequence,
         };
         let incarnation = self.files.front().expect("the first file contains the frame").header.incarnation();
         let view =
             FrameView::verify(&self.scratch, incarnation, sequence).expect("advance verified the frame");
         if view.entries().any(|e| e.kind == EntryKind::Extent) && self.end.flush_mark < sequence {
-            self.end.flush_mark = self.mark_ahead(sequence).await?;
+            self.end.flush_mark = self.find_flush_mark(sequence).await?;
         }
         let view =
             FrameView::verify(&self.scratch, incarnation, sequence).expect("advance verified the frame");
@@ -364,25 +372,25 @@ impl<D: Disk> FrameReader<D> {
             sequence,
             view,
             bytes: &self.scratch[..FRAME_HEADER_BYTES + view.header.payload_bytes()],
-            proven: sequence <= self.end.flush_mark,
+            is_flushed: sequence <= self.end.flush_mark,
         }))
     }
 
     /// Scans ahead until a flush mark covers `sequence` or the journal ends. Returns the highest mark found.
-    async fn mark_ahead(&self, sequence: u64) -> Result<u64, RecoveryError> {
-        let mut ahead = self.ahead();
+    async fn find_flush_mark(&self, sequence: u64) -> Result<u64, RecoveryError> {
+        let mut ahead = self.fork();
         while ahead.end.flush_mark < sequence && ahead.advance().await?.is_some() {}
         Ok(ahead.end.flush_mark)
     }
 
     /// Advances past the next frame or corrupt region.
-    async fn advance(&mut self) -> Result<Option<Met>, RecoveryError> {
+    async fn advance(&mut self) -> Result<Option<ScanStep>, RecoveryError> {
         loop {
             let Some(file) = self.files.front() else { return Ok(None) };
             let (incarnation, expected) = (file.header.incarnation(), self.expected);
             // A later file takes over here. Any further frames in this file were abandoned when it failed.
             if self.files.iter().skip(1).any(|later| later.header.first_sequence() <= expected) {
-                self.look_for_void(incarnation).await;
+                self.check_for_abandoned_frames(incarnation).await;
                 self.next_file("a later file supersedes those blocks");
                 continue;
             }
@@ -394,7 +402,7 @@ impl<D: Disk> FrameReader<D> {
                 self.expected += 1;
                 self.end.sequence_max = self.end.sequence_max.max(expected);
                 self.end.flush_mark = self.end.flush_mark.max(view.header.flush_mark());
-                return Ok(Some(Met::Frame(expected)));
+                return Ok(Some(ScanStep::Frame(expected)));
             }
             let claimed = FrameHeader::peek(&self.scratch)
                 .is_some_and(|h| h.incarnation() == incarnation && h.sequence() == expected);
@@ -407,40 +415,40 @@ impl<D: Disk> FrameReader<D> {
                 (self.position, self.expected) = (position, sequence);
                 continue;
             }
-            if let Some(next) = self.files.get(1).filter(|_| later.is_used_again && self.included.older) {
+            if let Some(next) = self.files.get(1).filter(|_| later.is_reused && self.included.may_be_older) {
                 self.end.tolerate(self.policy, self.gap_before(next))?;
             }
             let promised = !self.files.iter().skip(1).any(|later| later.header.was_unflushed(missing));
-            let verdict = judge(ScanEnd { missing, flush_mark: later.flush_mark });
+            let verdict = classify_scan_end(ScanEnd { missing, flush_mark: later.flush_mark });
             let is_before = |at: u64| later.next.is_none_or(|(next, _)| at < next);
             let needed_block_error = match verdict {
                 _ if !promised => None,
-                Verdict::Damaged => {
+                ScanVerdict::Corrupt => {
                     unreadable.or(later.unreadable.filter(|(at, _)| is_before(*at)).map(|u| u.1))
                 }
                 // The frame may have been durable, and the flush mark that proves it may be in an unreadable block.
-                Verdict::Torn if claimed => unreadable.or(later.unreadable.map(|(_, error)| error)),
-                Verdict::Torn => unreadable,
+                ScanVerdict::Torn if claimed => unreadable.or(later.unreadable.map(|(_, error)| error)),
+                ScanVerdict::Torn => unreadable,
             };
             if let Some(error) = needed_block_error {
                 self.end.tolerate(self.policy, error.into())?;
             }
             let file = self.files.front().expect("the current file has not changed");
             let corrupt =
-                Met::Damaged { sequence: missing, file: file.name.clone(), position: self.position };
+                ScanStep::Corrupt { sequence: missing, file: file.name.clone(), position: self.position };
             match (verdict, later.next) {
                 (_, next) if !promised => {
                     match next {
                         Some((position, sequence)) => (self.position, self.expected) = (position, sequence),
                         None => self.next_file("those blocks held only unflushed records of relaxed topics"),
                     }
-                    return Ok(Some(Met::Unflushed(missing)));
+                    return Ok(Some(ScanStep::Unflushed(missing)));
                 }
-                (Verdict::Torn, Some((position, sequence))) if planted(Bug::ContinueBehindTear) => {
+                (ScanVerdict::Torn, Some((position, sequence))) if planted(Bug::ContinueBehindTear) => {
                     self.position = position;
                     self.expected = sequence;
                 }
-                (Verdict::Damaged, Some((position, sequence))) => {
+                (ScanVerdict::Corrupt, Some((position, sequence))) => {
                     self.position = position;
                     self.expected = sequence;
                     // A frame in the gap was never durable, so the journal ends before it.
@@ -450,18 +458,18 @@ impl<D: Disk> FrameReader<D> {
                     }
                     return Ok(Some(corrupt));
                 }
-                (Verdict::Damaged, None) => {
+                (ScanVerdict::Corrupt, None) => {
                     // The lost newer checkpoint had released the file that contained the frame.
-                    if self.included.older && self.files.len() > 1 {
+                    if self.included.may_be_older && self.files.len() > 1 {
                         self.end.tolerate(self.policy, self.gap_before(&self.files[1]))?;
                     }
                     self.next_file("a later file supersedes those blocks");
                     return Ok(Some(corrupt));
                 }
-                (Verdict::Torn, _) => {
-                    self.end.torn |= later.any;
-                    self.end.begun = claimed;
-                    self.pass_over("the journal ends before those blocks");
+                (ScanVerdict::Torn, _) => {
+                    self.end.torn |= later.has_frames;
+                    self.end.has_partial_frame = claimed;
+                    self.record_skipped("the journal ends before those blocks");
                     self.files.clear();
                     return Ok(None);
                 }
@@ -469,42 +477,42 @@ impl<D: Disk> FrameReader<D> {
         }
     }
 
-    fn gap_before(&self, file: &File<D>) -> RecoveryError {
+    fn gap_before(&self, file: &ReplayFile<D>) -> RecoveryError {
         let (core, included, first) = (self.core, self.included.up_to, file.header.first_sequence());
         RecoveryError::JournalGap { core, included, first }
     }
 
     /// Records whether an abandoned frame follows this file's last needed frame. A read error there is harmless.
-    async fn look_for_void(&mut self, incarnation: u64) {
-        let saw_unreadable = self.window.met_unreadable;
+    async fn check_for_abandoned_frames(&mut self, incarnation: u64) {
+        let saw_unreadable = self.window.saw_unreadable;
         let is_read = matches!(self.load(self.position).await, Ok(None));
-        self.window.met_unreadable = saw_unreadable;
+        self.window.saw_unreadable = saw_unreadable;
         let is_frame =
             FrameHeader::peek(&self.scratch).is_some_and(|header| header.incarnation() == incarnation);
-        self.end.has_void |= is_frame || !is_read;
+        self.end.has_abandoned_frames |= is_frame || !is_read;
     }
 
     fn next_file(&mut self, why: &'static str) {
-        self.pass_over(why);
+        self.record_skipped(why);
         self.files.pop_front();
         self.position = FILE_HEADER_BYTES;
-        self.window = Window::new();
+        self.window = JournalReadWindow::new();
         if let Some(file) = self.files.front() {
             self.expected = file.header.first_sequence();
         }
     }
 
     /// Records why the unreadable blocks of the current file, if any, can be skipped.
-    fn pass_over(&mut self, why: &'static str) {
-        if let Some(file) = self.files.front().filter(|_| self.window.met_unreadable) {
-            self.end.passed_over.push(PassedOver { file: file.name.clone(), why });
+    fn record_skipped(&mut self, why: &'static str) {
+        if let Some(file) = self.files.front().filter(|_| self.window.saw_unreadable) {
+            self.end.skipped.push(SkippedBlocks { file: file.name.clone(), why });
         }
     }
 
     /// Scans past this file's last valid frame for evidence of flushes: the flush marks of later frames, and later
     /// files, each of which was started only after everything before it was flushed.
-    async fn look_ahead(&mut self) -> Result<Later, RecoveryError> {
-        let mut later = Later::default();
+    async fn look_ahead(&mut self) -> Result<Lookahead, RecoveryError> {
+        let mut later = Lookahead::default();
         for file in self.files.iter().skip(1) {
             later.flush_mark = later.flush_mark.max(file.header.first_sequence().saturating_sub(1));
         }
@@ -514,7 +522,7 @@ impl<D: Disk> FrameReader<D> {
         let lost = next_incarnation(self.end.incarnation_max, self.core.0);
         let has_lost_incarnation =
             |block: &[u8]| FrameHeader::peek(block).is_some_and(|h| h.incarnation() == lost);
-        later.is_used_again = has_lost_incarnation(&self.scratch);
+        later.is_reused = has_lost_incarnation(&self.scratch);
         while position < bytes {
             if let Some(error) = self.load(position).await? {
                 unreadable += 1;
@@ -526,7 +534,7 @@ impl<D: Disk> FrameReader<D> {
                 position += BLOCK as u64;
                 continue;
             }
-            later.is_used_again |= has_lost_incarnation(&self.scratch);
+            later.is_reused |= has_lost_incarnation(&self.scratch);
             let header = FrameHeader::peek(&self.scratch)
                 .filter(|h| h.incarnation() == incarnation && h.sequence() >= self.expected);
             let valid =
@@ -535,7 +543,7 @@ impl<D: Disk> FrameReader<D> {
                 position += BLOCK as u64;
                 continue;
             };
-            later.any = true;
+            later.has_frames = true;
             later.flush_mark = later.flush_mark.max(header.flush_mark());
             self.end.sequence_max = self.end.sequence_max.max(header.sequence());
             // A misdirected write may have put a later frame first, so take the lowest sequence number.
@@ -556,11 +564,11 @@ impl<D: Disk> FrameReader<D> {
 
 /// The result of scanning past the last valid frame.
 #[derive(Default)]
-struct Later {
+struct Lookahead {
     flush_mark: u64,
-    any: bool,
+    has_frames: bool,
     /// The file was reused after a checkpoint released it, but power failed before its new header was flushed.
-    is_used_again: bool,
+    is_reused: bool,
     /// The position and sequence number of the next valid frame in this file.
     next: Option<(u64, u64)>,
     /// The position and error of the first unreadable block.

@@ -3,11 +3,11 @@
 use super::error::{LossPolicy, RecoveryError};
 use crate::base::CoreId;
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX};
-use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, may_be_of};
+use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, may_belong_to_core};
 
 /// An open journal file that has been written to.
 #[derive(Clone)]
-pub(crate) struct File<D: Disk> {
+pub(crate) struct ReplayFile<D: Disk> {
     pub(crate) name: FileName,
     pub(crate) handle: D::File,
     pub(crate) header: FileHeader,
@@ -16,43 +16,43 @@ pub(crate) struct File<D: Disk> {
 
 /// A journal file with unreadable blocks, and the reason why recovery does not need them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PassedOver {
+pub(crate) struct SkippedBlocks {
     pub(crate) file: FileName,
     pub(crate) why: &'static str,
 }
 
 /// The state of a journal file, determined from its header and first frame.
-pub(crate) enum Opened {
+pub(crate) enum JournalHeaderState {
     /// The header is valid and current.
-    Used(FileHeader),
+    Valid(FileHeader),
     /// The header is corrupt. Its incarnation and first sequence number were taken from the first frame.
-    FrameForHeader(FileHeader),
+    Corrupt(FileHeader),
     /// The header is all zeros, as in an unused file, and was reconstructed from the first frame.
-    FrameBehindZeros(FileHeader),
+    Zeroed(FileHeader),
     /// The header is unreadable and was reconstructed from the first frame.
-    FirstFrame(FileHeader),
+    Unreadable(FileHeader),
     /// The header is valid, but the first frame has a later incarnation. Either the newer header was lost, or the frame
     /// is a misdirected write that belongs to another file.
-    FrameOfLater { header: FileHeader, frame: FileHeader },
+    OlderThanFrame { header: FileHeader, frame: FileHeader },
     /// The file was preallocated but never used.
     Unused,
     /// The header is unreadable, but no frame was ever written to the file.
-    NoFrame,
+    UnreadableUnused,
 }
 
 /// Holds the most recently read chunk of a journal file. Only one chunk is kept, because a frame can be larger than the
 /// readers' share of the pool.
-pub(crate) struct Window<D: Disk> {
+pub(crate) struct JournalReadWindow<D: Disk> {
     chunk: Option<D::Chunk>,
     /// The chunk's position in the file.
     start: u64,
     /// Whether any read of this file hit an unreadable block.
-    pub(crate) met_unreadable: bool,
+    pub(crate) saw_unreadable: bool,
 }
 
-impl<D: Disk> Window<D> {
-    pub(crate) fn new() -> Window<D> {
-        Window { chunk: None, start: 0, met_unreadable: false }
+impl<D: Disk> JournalReadWindow<D> {
+    pub(crate) fn new() -> JournalReadWindow<D> {
+        JournalReadWindow { chunk: None, start: 0, saw_unreadable: false }
     }
 
     /// Copies the frame at `position` into `scratch`, or just one block if no frame of the file's incarnation starts
@@ -63,7 +63,7 @@ impl<D: Disk> Window<D> {
     pub(crate) async fn load(
         &mut self,
         disk: &D,
-        file: &File<D>,
+        file: &ReplayFile<D>,
         position: u64,
         scratch: &mut Vec<u8>,
     ) -> DiskResult<Option<DiskError>> {
@@ -92,14 +92,14 @@ impl<D: Disk> Window<D> {
     async fn fill(
         &mut self,
         disk: &D,
-        file: &File<D>,
+        file: &ReplayFile<D>,
         position: u64,
         bytes: usize,
         scratch: &mut Vec<u8>,
     ) -> DiskResult<Option<DiskError>> {
         while scratch.len() < bytes {
             let at = position + scratch.len() as u64;
-            if let Some(buffered) = self.from(at) {
+            if let Some(buffered) = self.buffered_from(at) {
                 scratch.extend_from_slice(&buffered[..buffered.len().min(bytes - scratch.len())]);
                 continue;
             }
@@ -109,14 +109,14 @@ impl<D: Disk> Window<D> {
             // Release the buffer first, because the next read may wait for its memory.
             self.chunk = None;
             let chunk = match read_narrowing(disk, &file.handle, at).await? {
-                Read::All(chunk) | Read::Part(chunk) if chunk.is_empty() => break,
-                Read::All(chunk) => chunk,
-                Read::Part(chunk) => {
-                    self.met_unreadable = true;
+                ChunkRead::Full(chunk) | ChunkRead::Partial(chunk) if chunk.is_empty() => break,
+                ChunkRead::Full(chunk) => chunk,
+                ChunkRead::Partial(chunk) => {
+                    self.saw_unreadable = true;
                     chunk
                 }
-                Read::Nothing(error) => {
-                    self.met_unreadable = true;
+                ChunkRead::Unreadable(error) => {
+                    self.saw_unreadable = true;
                     return Ok(Some(error));
                 }
             };
@@ -126,32 +126,32 @@ impl<D: Disk> Window<D> {
     }
 
     /// Returns the buffered bytes from file position `at` onward.
-    fn from(&self, at: u64) -> Option<&[u8]> {
+    fn buffered_from(&self, at: u64) -> Option<&[u8]> {
         let skip = usize::try_from(at.checked_sub(self.start)?).ok()?;
         self.chunk.as_deref()?.get(skip..).filter(|buffered| !buffered.is_empty())
     }
 }
 
 /// The result of `read_narrowing`.
-enum Read<C> {
+enum ChunkRead<C> {
     /// The full-size read succeeded.
-    All(C),
+    Full(C),
     /// Only a smaller read succeeded, because the full range contains an unreadable block.
-    Part(C),
+    Partial(C),
     /// Not even the first block can be read.
-    Nothing(DiskError),
+    Unreadable(DiskError),
 }
 
 /// Reads a chunk at `at`, halving its size after each I/O error so that a bad block does not hide the valid blocks
 /// before it.
-async fn read_narrowing<D: Disk>(disk: &D, file: &D::File, at: u64) -> DiskResult<Read<D::Chunk>> {
+async fn read_narrowing<D: Disk>(disk: &D, file: &D::File, at: u64) -> DiskResult<ChunkRead<D::Chunk>> {
     let mut want = IO_BYTES_MAX;
     loop {
         match disk.read(file, at, want).await {
-            Ok(chunk) if want == IO_BYTES_MAX => return Ok(Read::All(chunk)),
-            Ok(chunk) => return Ok(Read::Part(chunk)),
+            Ok(chunk) if want == IO_BYTES_MAX => return Ok(ChunkRead::Full(chunk)),
+            Ok(chunk) => return Ok(ChunkRead::Partial(chunk)),
             Err(error) if error.fault != DiskFault::Io => return Err(error),
-            Err(error) if want == BLOCK => return Ok(Read::Nothing(error)),
+            Err(error) if want == BLOCK => return Ok(ChunkRead::Unreadable(error)),
             Err(_) => want /= 2,
         }
     }
@@ -172,11 +172,11 @@ pub(crate) async fn open_journal<D: Disk>(
     name: &FileName,
     handle: &D::File,
     policy: LossPolicy,
-) -> Result<Opened, RecoveryError> {
+) -> Result<JournalHeaderState, RecoveryError> {
     let is_corrupt = |block: &[u8]| policy != LossPolicy::Refuse && FileHeader::has_corrupt_version(block);
     let (header, zeros, unreadable) = match disk.read(handle, 0, BLOCK).await {
         Ok(block) if FileHeader::is_newer(&block) && !is_corrupt(&block) => {
-            return Err(RecoveryError::Newer(name.clone()));
+            return Err(RecoveryError::NewerFormat(name.clone()));
         }
         Ok(block) => {
             // A header of another core is a misdirected write.
@@ -187,51 +187,52 @@ pub(crate) async fn open_journal<D: Disk>(
         Err(error) => return Err(error.into()),
     };
     if let Some(header) = header
-        && !is_of_later_use(disk, core, handle, header).await?
+        && !starts_with_later_incarnation(disk, core, handle, header).await?
     {
-        return Ok(Opened::Used(header));
+        return Ok(JournalHeaderState::Valid(header));
     }
     let bytes = match first_frame(disk, handle).await? {
         FirstFrame::Bytes(bytes) => bytes,
-        FirstFrame::Unreadable(error) => return header.map(Opened::Used).ok_or(error.into()),
+        FirstFrame::Unreadable(error) => return header.map(JournalHeaderState::Valid).ok_or(error.into()),
     };
-    let claimed = FrameHeader::peek(&bytes).filter(|h| may_be_of(h.incarnation(), core.0));
+    let claimed = FrameHeader::peek(&bytes).filter(|h| may_belong_to_core(h.incarnation(), core.0));
     let frame = claimed.and_then(|h| FrameView::verify(&bytes, h.incarnation(), h.sequence()).ok());
     let no_frame = bytes.len() >= BLOCK && bytes[..BLOCK].iter().all(|b| *b == 0);
     match (header, frame, unreadable) {
-        (Some(header), None, _) => Ok(Opened::Used(header)),
+        (Some(header), None, _) => Ok(JournalHeaderState::Valid(header)),
         (Some(header), Some(frame), _) if frame.header.incarnation() <= header.incarnation() => {
-            Ok(Opened::Used(header))
+            Ok(JournalHeaderState::Valid(header))
         }
         (header, Some(frame), unreadable) => {
             let frame = frame.header;
             let mark = frame.flush_mark().min(frame.sequence().saturating_sub(1));
             let frame = FileHeader::new(core.0, frame.incarnation(), frame.sequence().max(1), mark);
             if let Some(header) = header {
-                return Ok(Opened::FrameOfLater { header, frame });
+                return Ok(JournalHeaderState::OlderThanFrame { header, frame });
             }
             if unreadable.is_some() {
-                return Ok(Opened::FirstFrame(frame));
+                return Ok(JournalHeaderState::Unreadable(frame));
             }
-            Ok(if zeros { Opened::FrameBehindZeros(frame) } else { Opened::FrameForHeader(frame) })
+            Ok(if zeros { JournalHeaderState::Zeroed(frame) } else { JournalHeaderState::Corrupt(frame) })
         }
-        (None, None, None) if zeros => Ok(Opened::Unused),
+        (None, None, None) if zeros => Ok(JournalHeaderState::Unused),
         (None, None, None) => Err(RecoveryError::JournalHeader(name.clone())),
-        (None, None, Some(_)) if no_frame => Ok(Opened::NoFrame),
+        (None, None, Some(_)) if no_frame => Ok(JournalHeaderState::UnreadableUnused),
         (None, None, Some(error)) => Err(error.into()),
     }
 }
 
 /// Whether the block after `header` claims to start a frame of a later incarnation. Only that block is read, so that
 /// the cost of skipping a file does not depend on its frame sizes.
-async fn is_of_later_use<D: Disk>(
+async fn starts_with_later_incarnation<D: Disk>(
     disk: &D,
     core: CoreId,
     handle: &D::File,
     header: FileHeader,
 ) -> DiskResult<bool> {
-    let is_later =
-        |f: FrameHeader| f.incarnation() > header.incarnation() && may_be_of(f.incarnation(), core.0);
+    let is_later = |f: FrameHeader| {
+        f.incarnation() > header.incarnation() && may_belong_to_core(f.incarnation(), core.0)
+    };
     match disk.read(handle, FILE_HEADER_BYTES, BLOCK).await {
         Ok(block) => Ok(FrameHeader::peek(&block).is_some_and(is_later)),
         Err(error) if error.fault == DiskFault::Io => Ok(false),
@@ -251,8 +252,8 @@ async fn first_frame<D: Disk>(disk: &D, handle: &D::File) -> DiskResult<FirstFra
     while bytes.len() < wanted {
         let at = FILE_HEADER_BYTES + bytes.len() as u64;
         let chunk = match read_narrowing(disk, handle, at).await? {
-            Read::All(chunk) | Read::Part(chunk) => chunk,
-            Read::Nothing(error) => return Ok(FirstFrame::Unreadable(error)),
+            ChunkRead::Full(chunk) | ChunkRead::Partial(chunk) => chunk,
+            ChunkRead::Unreadable(error) => return Ok(FirstFrame::Unreadable(error)),
         };
         if chunk.is_empty() {
             break;

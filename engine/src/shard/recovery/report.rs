@@ -22,15 +22,15 @@ pub struct RecoveryReport {
     /// Extents that failed verification. Each ends its partition's log.
     pub extents_torn: u64,
     /// Frames that were durable and are now corrupt.
-    pub frames_damaged: u64,
+    pub frames_corrupt: u64,
     /// Journal files that earlier starts set aside because of corrupt frames or unreadable blocks.
-    pub journals_kept: u64,
+    pub journals_set_aside: u64,
     /// Partitions quarantined because records may be missing. Their data is kept.
-    pub partitions_damaged: Vec<PartitionKey>,
+    pub partitions_quarantined: Vec<PartitionKey>,
     /// Whether a frame that was never acknowledged as flushed followed the end of the journal.
     pub torn: bool,
     /// Gaps where unflushed frames of relaxed topics were lost. The affected logs end before the gap.
     pub frames_unflushed: u64,
     /// Unreadable parts of journal files and checkpoints that were not needed. Such journal files are set aside.
-    pub passed_over: u64,
+    pub unreadable_skipped: u64,
 }

@@ -11,7 +11,7 @@ use crate::io::{Disk, FileName};
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::Checkpoint;
-use crate::shard::checkpoint::newest::Newest;
+use crate::shard::checkpoint::newest::NewestCheckpoint;
 use crate::shard::cleaner::swap::recover_swaps;
 use crate::shard::settings::CoreState;
 use crate::shard::state::Shard;
@@ -23,35 +23,35 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) shards: BTreeMap<CoreId, Shard<D>>,
     pub(super) owner: FxHashMap<PartitionKey, CoreId>,
     /// The checkpoint of each core whose journal is replayed.
-    pub(super) old: BTreeMap<CoreId, Checkpoint>,
+    pub(super) old_checkpoints: BTreeMap<CoreId, Checkpoint>,
     /// The cores whose newer checkpoint may be lost.
-    pub(super) older: BTreeSet<CoreId>,
+    pub(super) on_older_checkpoint: BTreeSet<CoreId>,
     /// The core whose checkpoint or journal each partition was found in.
     pub(super) old_owner: FxHashMap<PartitionKey, CoreId>,
     /// Partitions that a previous owner still lists because a move was interrupted, each with that core.
-    pub(super) leftovers: Vec<(PartitionKey, CoreId)>,
+    pub(super) stale_owners: Vec<(PartitionKey, CoreId)>,
     pub(super) sequence_max: u64,
     /// The last replayed sequence number of the core whose journal ends first.
     pub(super) sequence_reached: u64,
     /// The maximum number of frames that fit in one journal file.
     pub(super) frames_max: u64,
     /// Whether a failed journal file contains abandoned frames, or a file was set aside unread.
-    pub(super) has_void: bool,
+    pub(super) has_abandoned_frames: bool,
     pub(super) incarnation_max: u64,
     /// Corrupt or partly unreadable journal and swap files, which will be set aside.
-    pub(super) damaged: BTreeSet<FileName>,
+    pub(super) corrupt_files: BTreeSet<FileName>,
     /// Cores whose directories already contain files that were set aside.
-    pub(super) keeps_damaged: BTreeSet<CoreId>,
+    pub(super) cores_with_corrupt_files: BTreeSet<CoreId>,
     /// Partitions whose log ends early, at an incompletely written extent or a lost unflushed batch of a relaxed topic.
     pub(super) ended: FxHashSet<PartitionKey>,
     /// The offset at which each `ended` partition resumes, if its recovered log ends below its log start offset.
-    pub(super) starts: FxHashMap<PartitionKey, Offset>,
+    pub(super) resume_offsets: FxHashMap<PartitionKey, Offset>,
     /// The `swap` files of compactions that recovery has resolved. They are deleted after the new checkpoints.
     pub(super) swaps: Vec<FileName>,
     /// Partitions whose state came from a journal. A truncation may have left segment files beyond their log end.
-    pub(super) restated: Vec<PartitionKey>,
+    pub(super) restored_from_journal: Vec<PartitionKey>,
     /// Whether a journal has the state of a partition whose move to that core never completed.
-    pub(super) has_strays: bool,
+    pub(super) has_orphaned_states: bool,
     /// Why any partition may lack records, for each core whose recovery continued after such an error.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
     pub(super) report: RecoveryReport,
@@ -59,11 +59,11 @@ pub(super) struct Recovery<D: Disk> {
 
 impl<D: Disk> Recovery<D> {
     /// Replaces partition states with the state entries from a core's journal, where those are newer.
-    pub(super) fn restate(&mut self, core: CoreId, states: Vec<PartitionState>) {
+    pub(super) fn apply_states(&mut self, core: CoreId, states: Vec<PartitionState>) {
         for state in states {
             let key = state.key;
             let Some(owner) = self.owner.get(&key) else {
-                self.has_strays = true;
+                self.has_orphaned_states = true;
                 continue;
             };
             let mut shard = self.shards[owner].inner.state.borrow_mut();
@@ -73,9 +73,9 @@ impl<D: Disk> Recovery<D> {
                 continue;
             }
             let before = self.old_owner.insert(key, core);
-            self.leftovers.extend(before.map(|core| (key, core)));
-            *partition = partition.renewed(state);
-            self.restated.push(key);
+            self.stale_owners.extend(before.map(|core| (key, core)));
+            *partition = partition.rebuilt_from(state);
+            self.restored_from_journal.push(key);
             self.report.states += 1;
         }
     }
@@ -85,7 +85,7 @@ impl<D: Disk> Recovery<D> {
     pub(super) async fn assemble(
         disk: &D,
         hosted: impl Iterator<Item = HostedPartition>,
-        old: BTreeMap<CoreId, Newest>,
+        old: BTreeMap<CoreId, NewestCheckpoint>,
         new: impl IntoIterator<Item = CoreId>,
         policy: LossPolicy,
         now: Now,
@@ -97,7 +97,7 @@ impl<D: Disk> Recovery<D> {
             if newest.may_be_older {
                 older.insert(core);
             }
-            passed_over += u64::from(newest.passed_over);
+            passed_over += u64::from(newest.other_unreadable);
             checkpoints.insert(core, newest.checkpoint.unwrap_or_default());
         }
         let mut old = checkpoints;
@@ -150,24 +150,24 @@ impl<D: Disk> Recovery<D> {
             disk: disk.clone(),
             shards: shards.collect(),
             owner,
-            old,
-            older,
+            old_checkpoints: old,
+            on_older_checkpoint: older,
             old_owner,
-            leftovers,
+            stale_owners: leftovers,
             sequence_max,
             sequence_reached: u64::MAX,
             frames_max: 0,
-            has_void: false,
+            has_abandoned_frames: false,
             incarnation_max,
-            damaged: swaps.corrupt.into_iter().collect(),
-            keeps_damaged: BTreeSet::new(),
+            corrupt_files: swaps.corrupt.into_iter().collect(),
+            cores_with_corrupt_files: BTreeSet::new(),
             ended: FxHashSet::default(),
-            starts: FxHashMap::default(),
+            resume_offsets: FxHashMap::default(),
             swaps: swaps.finished,
-            restated: Vec::new(),
-            has_strays: false,
+            restored_from_journal: Vec::new(),
+            has_orphaned_states: false,
             losses,
-            report: RecoveryReport { passed_over, ..RecoveryReport::default() },
+            report: RecoveryReport { unreadable_skipped: passed_over, ..RecoveryReport::default() },
         })
     }
 }

@@ -67,7 +67,7 @@ impl<D: Disk> Shard<D> {
                     return Err(DeleteRecordsError::Offline);
                 }
                 // A concurrent operation may have advanced the offset further.
-                Ok(state.by_key(request.key).map_or(start, |p| p.ends.log_start().max(start)))
+                Ok(state.by_key(request.key).map_or(start, |p| p.offsets.log_start().max(start)))
             })
             .collect()
     }
@@ -86,22 +86,23 @@ impl<D: Disk> Shard<D> {
             let pushed = {
                 let mut guard = self.inner.state.borrow_mut();
                 let state = &mut *guard;
-                let slot =
-                    state.slot(request.key).ok_or_else(|| match state.left.contains_key(&request.key) {
+                let slot = state.slot(request.key).ok_or_else(|| {
+                    match state.moved_away.contains_key(&request.key) {
                         true => DeleteRecordsError::Moved,
                         false => DeleteRecordsError::UnknownPartition,
-                    })?;
+                    }
+                })?;
                 let partition = state.partition(slot).ok_or(DeleteRecordsError::UnknownPartition)?;
-                let high_watermark = partition.ends.high_watermark();
+                let high_watermark = partition.offsets.high_watermark();
                 let asked = request.before.unwrap_or(high_watermark);
                 if asked < Offset::ZERO || asked > high_watermark {
                     return Err(DeleteRecordsError::OutOfRange { asked, high_watermark });
                 }
-                if asked <= partition.ends.log_start() {
-                    return Ok((partition.ends.log_start(), None));
+                if asked <= partition.offsets.log_start() {
+                    return Ok((partition.offsets.log_start(), None));
                 }
                 if planted(Bug::LogStartInMemory) {
-                    partition.ends.raise_log_start(asked);
+                    partition.offsets.raise_log_start(asked);
                     return Ok((asked, None));
                 }
                 let now = self.inner.now.get().wall;
@@ -109,10 +110,10 @@ impl<D: Disk> Shard<D> {
             };
             match pushed {
                 Some((asked, Ok(ticket))) => {
-                    self.inner.work.notify();
+                    self.inner.commit_wakeup.notify();
                     return Ok((asked, Some(ticket)));
                 }
-                Some((_, Err(()))) => self.room().await,
+                Some((_, Err(()))) => self.wait_for_capacity().await,
                 None => return Err(DeleteRecordsError::UnknownPartition),
             }
         }

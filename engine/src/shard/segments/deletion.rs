@@ -11,7 +11,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::deleted_files::STEP;
+use super::deleted_files::RECLAIM_STEP_BYTES;
 use crate::base::{Site, TopicId, buggify};
 use crate::io::{Disk, DiskFault, DiskResult, FileName, Open};
 use crate::shard::state::Shard;
@@ -20,17 +20,17 @@ impl<D: Disk> Shard<D> {
     /// Deletes a file. Its name is gone on return, but its space may be reclaimed later.
     pub(crate) async fn delete_file(&self, name: &FileName, bytes: u64) -> DiskResult<()> {
         let disk = &self.inner.disk;
-        if bytes <= STEP && !buggify(Site::CutSmallFiles) {
+        if bytes <= RECLAIM_STEP_BYTES && !buggify(Site::CutSmallFiles) {
             return disk.remove(name).await;
         }
-        if let Some(dead) = self.take_name(name).await? {
-            self.give_back(dead, bytes);
+        if let Some(dead) = self.rename_for_deletion(name).await? {
+            self.queue_for_deletion(dead, bytes);
         }
         Ok(())
     }
 
     /// Renames a file to `dead-<number>` and returns the new name, or `None` if it had to be removed instead.
-    pub(super) async fn take_name(&self, name: &FileName) -> DiskResult<Option<FileName>> {
+    pub(super) async fn rename_for_deletion(&self, name: &FileName) -> DiskResult<Option<FileName>> {
         let disk = &self.inner.disk;
         let dead = self.inner.state.borrow_mut().segments.deleted_files.next_name(self.inner.core);
         match disk.rename(name, &dead).await {
@@ -41,7 +41,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Queues an unused file in the core's directory for gradual deletion under its current name.
-    pub(crate) fn give_back(&self, name: FileName, bytes: u64) {
+    pub(crate) fn queue_for_deletion(&self, name: FileName, bytes: u64) {
         self.inner.state.borrow_mut().segments.deleted_files.push(name, bytes);
         self.inner.deleted.notify();
     }
@@ -106,14 +106,14 @@ impl<D: Disk> Shard<D> {
                 let mut state = self.inner.state.borrow_mut();
                 (
                     state.segments.deleted_files.next(),
-                    state.segments.deleted_files.quiet || state.health.is_tight_of_space(),
+                    state.segments.deleted_files.quiet || state.health.is_low_on_space(),
                 )
             };
             let Some((name, bytes, remaining)) = next else {
                 deleted.await;
                 continue;
             };
-            self.shorten(name, bytes, remaining).await;
+            self.shrink_deleted_file(name, bytes, remaining).await;
             if !unthrottled {
                 ticked.await;
             }
@@ -121,7 +121,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Truncates a deleted file from `bytes` to `remaining`, or removes it if `remaining` is zero.
-    async fn shorten(&self, name: FileName, bytes: u64, remaining: u64) {
+    async fn shrink_deleted_file(&self, name: FileName, bytes: u64, remaining: u64) {
         let disk = &self.inner.disk;
         let result = async {
             if remaining == 0 {

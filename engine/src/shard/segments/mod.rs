@@ -17,11 +17,11 @@
 pub(super) mod delete_records;
 pub(super) mod deleted_files;
 pub(super) mod deletion;
-pub(super) mod new_names;
 pub(super) mod open_files;
 pub(super) mod opening;
 pub(super) mod retention;
 pub(super) mod reuse;
 pub(super) mod schedule;
 pub(super) mod state;
+pub(super) mod unsynced_dirs;
 pub(super) mod writer;

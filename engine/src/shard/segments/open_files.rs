@@ -17,30 +17,30 @@ use crate::log::names::SegmentFile;
 use crate::partition::segment_file::FileKey;
 
 /// A flush is due, even without a checkpoint, when unflushed files reach the cache's capacity divided by this.
-const UNFLUSHED_SHARE: usize = 2;
+const UNFLUSHED_DIVISOR: usize = 2;
 
 /// Each eviction closes the cache's capacity divided by this, because finding the oldest handles takes a full scan.
-const CLOSED_SHARE: usize = 8;
+const EVICTION_DIVISOR: usize = 8;
 
-struct Open<F> {
+struct CachedFile<F> {
     base: Offset,
     kind: SegmentFile,
     file: Rc<F>,
     /// The logical time of the last use, unique among all handles.
-    used: u64,
+    last_used: u64,
     /// The file has unflushed writes.
     unflushed: bool,
 }
 
-impl<F> Open<F> {
+impl<F> CachedFile<F> {
     fn is_idle(&self) -> bool {
         !self.unflushed && Rc::strong_count(&self.file) == 1
     }
 }
 
 /// The open segment files of one core.
-pub(crate) struct Handles<F> {
-    open: FxHashMap<PartitionKey, Vec<Open<F>>>,
+pub(crate) struct FileCache<F> {
+    open: FxHashMap<PartitionKey, Vec<CachedFile<F>>>,
     count: usize,
     unflushed: usize,
     max: usize,
@@ -50,11 +50,11 @@ pub(crate) struct Handles<F> {
     pub(super) closed: u64,
 }
 
-impl<F> Handles<F> {
+impl<F> FileCache<F> {
     /// Creates a cache for `max` files. Files that are in use may exceed the limit.
     pub(crate) fn new(max: usize) -> Self {
         let open = FxHashMap::default();
-        Handles { open, count: 0, unflushed: 0, max: max.max(1), uses: 0, opened: 0, closed: 0 }
+        FileCache { open, count: 0, unflushed: 0, max: max.max(1), uses: 0, opened: 0, closed: 0 }
     }
 
     /// The number of open files.
@@ -63,8 +63,8 @@ impl<F> Handles<F> {
     }
 
     /// Whether enough files have unflushed writes that a flush is due.
-    pub(crate) fn wants_flush(&self) -> bool {
-        self.unflushed >= (self.max / UNFLUSHED_SHARE).max(1)
+    pub(crate) fn needs_flush(&self) -> bool {
+        self.unflushed >= (self.max / UNFLUSHED_DIVISOR).max(1)
     }
 
     /// Returns the file if it is open, and marks it as recently used.
@@ -72,7 +72,7 @@ impl<F> Handles<F> {
         self.uses += 1;
         let uses = self.uses;
         let open = self.find(key)?;
-        open.used = uses;
+        open.last_used = uses;
         Some(Rc::clone(&open.file))
     }
 
@@ -82,14 +82,14 @@ impl<F> Handles<F> {
         if let Some(existing) = self.get(key) {
             return existing;
         }
-        self.make_room();
+        self.evict_if_full();
         let file = Rc::new(file);
         self.add(key, Rc::clone(&file));
         file
     }
 
     /// Records a write to the file, which keeps it open until it is flushed.
-    pub(crate) fn wrote(&mut self, key: FileKey, file: &Rc<F>) {
+    pub(crate) fn mark_unflushed(&mut self, key: FileKey, file: &Rc<F>) {
         if self.get(key).is_none() {
             // The handle was removed from the cache during the write.
             self.add(key, Rc::clone(file));
@@ -100,7 +100,7 @@ impl<F> Handles<F> {
     }
 
     /// Records that all writes to the file have been flushed.
-    pub(crate) fn flushed(&mut self, key: FileKey) {
+    pub(crate) fn mark_flushed(&mut self, key: FileKey) {
         let Some(open) = self.find(key) else { return };
         let was_unflushed = std::mem::take(&mut open.unflushed);
         self.unflushed -= usize::from(was_unflushed);
@@ -123,12 +123,12 @@ impl<F> Handles<F> {
 
     /// Drops a partition's handles that have no unflushed writes, because the files may have been replaced.
     pub(crate) fn forget_flushed(&mut self, partition: PartitionKey) {
-        self.keep_of(partition, |open| open.unflushed);
+        self.retain_for_partition(partition, |open| open.unflushed);
     }
 
     /// Drops all of a partition's handles.
     pub(crate) fn forget(&mut self, partition: PartitionKey) {
-        self.keep_of(partition, |_| false);
+        self.retain_for_partition(partition, |_| false);
     }
 
     /// Closes every idle file to free descriptors.
@@ -137,17 +137,17 @@ impl<F> Handles<F> {
     }
 
     /// Evicts idle files if the cache is full.
-    pub(crate) fn make_room(&mut self) {
+    pub(crate) fn evict_if_full(&mut self) {
         if self.count >= self.max {
             let least = self.count + 1 - self.max;
-            self.close(least.max(self.max / CLOSED_SHARE));
+            self.close(least.max(self.max / EVICTION_DIVISOR));
         }
     }
 
     /// Closes up to `wanted` idle files, least recently used first.
     fn close(&mut self, wanted: usize) {
         let all = self.open.values().flatten();
-        let mut used: Vec<u64> = all.filter(|open| open.is_idle()).map(|open| open.used).collect();
+        let mut used: Vec<u64> = all.filter(|open| open.is_idle()).map(|open| open.last_used).collect();
         let wanted = wanted.min(used.len());
         if wanted == 0 {
             return;
@@ -155,26 +155,27 @@ impl<F> Handles<F> {
         let (_, last, _) = used.select_nth_unstable(wanted - 1);
         let last = *last;
         self.open.retain(|_, files| {
-            files.retain(|open| !open.is_idle() || open.used > last);
+            files.retain(|open| !open.is_idle() || open.last_used > last);
             !files.is_empty()
         });
         self.count -= wanted;
         self.closed += wanted as u64;
     }
 
-    fn find(&mut self, key: FileKey) -> Option<&mut Open<F>> {
+    fn find(&mut self, key: FileKey) -> Option<&mut CachedFile<F>> {
         let mut files = self.open.get_mut(&key.partition)?.iter_mut();
         files.find(|open| open.base == key.base && open.kind == key.kind)
     }
 
     fn add(&mut self, key: FileKey, file: Rc<F>) {
         self.uses += 1;
-        let open = Open { base: key.base, kind: key.kind, file, used: self.uses, unflushed: false };
+        let open =
+            CachedFile { base: key.base, kind: key.kind, file, last_used: self.uses, unflushed: false };
         self.open.entry(key.partition).or_default().push(open);
         self.count += 1;
     }
 
-    fn keep_of(&mut self, partition: PartitionKey, keep: impl Fn(&Open<F>) -> bool) {
+    fn retain_for_partition(&mut self, partition: PartitionKey, keep: impl Fn(&CachedFile<F>) -> bool) {
         let Some(files) = self.open.get_mut(&partition) else { return };
         let before = files.len();
         files.retain(|open| {
@@ -199,8 +200,8 @@ mod tests {
         FileKey { partition, base: Offset::ZERO, kind: SegmentFile::Log }
     }
 
-    fn handles(max: usize) -> Handles<i32> {
-        Handles::new(max)
+    fn handles(max: usize) -> FileCache<i32> {
+        FileCache::new(max)
     }
 
     #[test]
@@ -228,9 +229,9 @@ mod tests {
     fn a_file_with_unflushed_writes_stays_open_until_a_flush_covers_them() {
         let mut handles = handles(2);
         let file = handles.insert(key(0), 0);
-        handles.wrote(key(0), &file);
+        handles.mark_unflushed(key(0), &file);
         drop(file);
-        assert!(handles.wants_flush());
+        assert!(handles.needs_flush());
         (1..5).for_each(|i| drop(handles.insert(key(i), i)));
         assert!(handles.get(key(0)).is_some());
         let flushing = handles.take_unflushed();
@@ -238,12 +239,12 @@ mod tests {
         (5..8).for_each(|i| drop(handles.insert(key(i), i)));
         assert!(handles.get(key(0)).is_some(), "a file must stay open during its flush");
         // Simulate a failed flush.
-        flushing.iter().for_each(|(key, file)| handles.wrote(*key, file));
+        flushing.iter().for_each(|(key, file)| handles.mark_unflushed(*key, file));
         drop(flushing);
         (8..12).for_each(|i| drop(handles.insert(key(i), i)));
         assert!(handles.get(key(0)).is_some());
-        handles.flushed(key(0));
-        assert!(!handles.wants_flush());
+        handles.mark_flushed(key(0));
+        assert!(!handles.needs_flush());
         (12..15).for_each(|i| drop(handles.insert(key(i), i)));
         assert_eq!(handles.get(key(0)), None);
     }
@@ -252,15 +253,15 @@ mod tests {
     fn unflushed_handles_are_dropped_only_with_their_partition() {
         let mut handles = handles(8);
         let file = handles.insert(key(0), 0);
-        handles.wrote(key(0), &file);
+        handles.mark_unflushed(key(0), &file);
         handles.insert(FileKey { kind: SegmentFile::Index, ..key(0) }, 1);
         handles.forget_flushed(key(0).partition);
         assert_eq!((handles.count(), handles.take_unflushed().len()), (1, 1));
-        handles.wrote(key(0), &file);
+        handles.mark_unflushed(key(0), &file);
         handles.forget(key(0).partition);
         assert_eq!((handles.count(), handles.take_unflushed().len()), (0, 0));
         // A write that was already in flight completes.
-        handles.wrote(key(0), &file);
+        handles.mark_unflushed(key(0), &file);
         assert_eq!((handles.count(), handles.take_unflushed().len()), (1, 1));
     }
 

@@ -2,7 +2,7 @@
 
 use crate::base::{Bug, Now, Offset, PartitionKey, Site, WallMs, buggify, planted};
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
-use crate::journal::BatchPlace;
+use crate::journal::BatchPlacement;
 use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile};
 use crate::log::retention::{self, RetentionLimits};
 use crate::partition::hosted::SwapState;
@@ -13,7 +13,7 @@ use crate::shard::ticket::Ticket;
 impl<D: Disk> Shard<D> {
     /// Applies `retention.ms` and `retention.bytes` to every partition. Call it every
     /// `log.retention.check.interval.ms`.
-    pub async fn housekeep(&self, now: Now) {
+    pub async fn apply_retention(&self, now: Now) {
         self.inner.now.set(now);
         if self.inner.settings.read_only {
             return;
@@ -23,51 +23,52 @@ impl<D: Disk> Shard<D> {
             if self.inner.is_offline() || self.inner.closing.get() {
                 return;
             }
-            if let Err(error) = self.retain(key, now).await {
-                self.is_out_of_space(&error);
+            if let Err(error) = self.apply_partition_retention(key, now).await {
+                self.record_if_out_of_space(&error);
                 tracing::warn!(partition = %key, %error, "failed to apply retention to the partition; will retry at the next retention check");
             }
         }
     }
 
-    async fn retain(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
+    async fn apply_partition_retention(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
         if self.inner.state.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower()) {
             return Ok(());
         }
         // If compaction holds the lock, skip the partition until the next pass.
-        let Some(slot) = self.tend(key) else { return Ok(()) };
-        let retained = self.retain_tended(key, now).await;
-        self.stop_tending(slot);
+        let Some(slot) = self.try_lock_closed_segments(key) else { return Ok(()) };
+        let retained = self.apply_retention_locked(key, now).await;
+        self.unlock_closed_segments(slot);
         retained
     }
 
     /// Tries to lock a partition's closed segments, and returns its slot. Returns `None` if the partition is not
     /// hosted, is already locked, or has an interrupted segment swap, which only recovery can resolve.
-    pub(crate) fn tend(&self, key: PartitionKey) -> Option<u32> {
+    pub(crate) fn try_lock_closed_segments(&self, key: PartitionKey) -> Option<u32> {
         let mut state = self.inner.state.borrow_mut();
         let slot = state.slot(key)?;
         let partition = state.partition(slot)?;
         if buggify(Site::Tended) {
             return None;
         }
-        let free = partition.swap == SwapState::Settled && !std::mem::replace(&mut partition.tended, true);
+        let free =
+            partition.swap == SwapState::Idle && !std::mem::replace(&mut partition.maintenance_locked, true);
         free.then_some(slot)
     }
 
     /// Releases the lock on a partition's closed segments.
-    pub(crate) fn stop_tending(&self, slot: u32) {
+    pub(crate) fn unlock_closed_segments(&self, slot: u32) {
         let mut state = self.inner.state.borrow_mut();
         match state.partition(slot) {
-            Some(partition) => partition.tended = false,
-            None => state.abandon_less(slot),
+            Some(partition) => partition.maintenance_locked = false,
+            None => state.release_removed_partition(slot),
         }
         drop(state);
         self.inner.files.notify();
     }
 
-    async fn retain_tended(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
-        self.sweep(key).await?;
-        let trusted_time = self.believed_time(now);
+    async fn apply_retention_locked(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
+        self.remove_orphaned_files(key).await?;
+        let trusted_time = self.trusted_time(now);
         let (slot, plan) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(slot) = state.slot(key) else { return Ok(()) };
@@ -76,7 +77,7 @@ impl<D: Disk> Shard<D> {
             let idle_ms = if planted(Bug::ExpireProducersTooSoon) { 0 } else { idle_ms };
             partition.producers.expire(trusted_time, idle_ms);
             let limits = RetentionLimits::from(&*partition.settings);
-            let (start, high_watermark) = (partition.ends.log_start(), partition.ends.high_watermark());
+            let (start, high_watermark) = (partition.offsets.log_start(), partition.offsets.high_watermark());
             let fast_ms = if planted(Bug::RetainByFastClock) { 7_200_000 } else { 0 };
             let (time, mut limits) = (WallMs(trusted_time.0 + fast_ms), limits);
             if planted(Bug::RetainTooLittle) {
@@ -87,13 +88,13 @@ impl<D: Disk> Shard<D> {
                 Some(plan) => (slot, plan),
                 None => {
                     if plan_for(&partition.head).is_some() {
-                        self.write_soon(&mut state, slot);
+                        self.schedule_segment_write(&mut state, slot);
                     }
                     return Ok(());
                 }
             }
         };
-        if plan.roll && !self.leave_active(slot, now).await? {
+        if plan.roll && !self.roll_expired_segment(slot, now).await? {
             return Ok(());
         }
         if !self.raise_log_start(slot, plan.log_start).await {
@@ -104,12 +105,12 @@ impl<D: Disk> Shard<D> {
 
     /// Removes a partition's orphaned files, unless that has already been done: segments below the first one that a
     /// crash left behind, temporary files that compaction failed to remove, and abandoned segment copies.
-    async fn sweep(&self, key: PartitionKey) -> DiskResult<()> {
+    async fn remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
         let first = {
             let mut state = self.inner.state.borrow_mut();
             let Some(slot) = state.slot(key) else { return Ok(()) };
             let Some(partition) = state.partition(slot) else { return Ok(()) };
-            if std::mem::replace(&mut partition.swept, true) {
+            if std::mem::replace(&mut partition.orphans_deleted, true) {
                 return Ok(());
             }
             partition.written.iter().next().map_or(Offset::ZERO, |s| s.base)
@@ -127,12 +128,12 @@ impl<D: Disk> Shard<D> {
 
     /// Rolls an active segment whose records have all expired. Returns false if the partition has pending writes; the
     /// next retention pass tries again.
-    async fn leave_active(&self, slot: u32, now: Now) -> DiskResult<bool> {
+    async fn roll_expired_segment(&self, slot: u32, now: Now) -> DiskResult<bool> {
         {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(false) };
             if partition.writing || partition.log_end() != partition.written.end() {
-                self.write_soon(&mut state, slot);
+                self.schedule_segment_write(&mut state, slot);
                 return Ok(false);
             }
             partition.head.roll(now);
@@ -140,24 +141,24 @@ impl<D: Disk> Shard<D> {
         }
         let finished = self.finish_segment(slot).await;
         if let Err(error) = &finished {
-            self.inner.state.borrow_mut().note_unanswered(error);
+            self.inner.state.borrow_mut().record_if_timed_out(error);
         }
         if finished.is_ok()
             && let Some(partition) = self.inner.state.borrow_mut().partition(slot)
         {
             partition.written.roll(now);
-            partition.leave_segment(partition.written.active().base);
+            partition.roll_segment(partition.written.active().base);
         }
-        self.let_go(slot);
+        self.unlock_partition_writes(slot);
         finished.map(|()| true)
     }
 
     /// Schedules a partition's journaled batches to be written to segments, where the next retention pass can see them.
     /// Otherwise a partition with too little traffic to trigger a write would keep its records forever.
-    pub(crate) fn write_soon(&self, state: &mut State<D>, slot: u32) {
+    pub(crate) fn schedule_segment_write(&self, state: &mut State<D>, slot: u32) {
         if state.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
-            state.mark_ripe(slot);
-            self.inner.written.notify();
+            state.mark_write_due(slot);
+            self.inner.writer_wakeup.notify();
         }
     }
 
@@ -174,10 +175,10 @@ impl<D: Disk> Shard<D> {
             };
             match pushed {
                 Some(Ok(ticket)) => {
-                    self.inner.work.notify();
+                    self.inner.commit_wakeup.notify();
                     return self.until_durable(ticket).await.is_ok();
                 }
-                Some(Err(())) => self.room().await,
+                Some(Err(())) => self.wait_for_capacity().await,
                 None => return false,
             }
         }
@@ -192,9 +193,9 @@ impl<D: Disk> Shard<D> {
             let dropped = partition.written.drop_before(first);
             partition.head.drop_before(first);
             partition.epochs.truncate_from_start(below);
-            partition.damages.drop_before(first);
+            partition.corrupt_ranges.drop_before(first);
             partition.aborted.forget(Offset::ZERO, first);
-            state.forget_read(key);
+            state.invalidate_read_caches(key);
             state.stats.segments_dropped += dropped.len() as u64;
             dropped
         };
@@ -204,7 +205,7 @@ impl<D: Disk> Shard<D> {
         for segment in &dropped {
             let log = dir.join(SegmentFile::Log.name(segment.base));
             if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
-                kept |= self.retire(&log, entry.len).await?;
+                kept |= self.recycle_segment_file(&log, entry.len).await?;
             }
             let auxiliary = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
             for file in auxiliary {
@@ -229,16 +230,16 @@ impl<D: Disk> State<D> {
         disk: &D,
     ) -> Option<Result<Ticket, ()>> {
         let partition = self.partitions.get(slot as usize)?.as_deref()?;
-        if !self.frame.fits(0, FRAME_BYTES_TARGET) || partition.rests() {
+        if !self.frame.fits(0, FRAME_BYTES_TARGET) || partition.is_quiesced() {
             return Some(Err(()));
         }
         let end = partition.head.end_place();
-        let place = BatchPlace {
+        let place = BatchPlacement {
             key: partition.key,
             generation: partition.generation,
             leader_epoch: partition.leader_epoch,
-            base_offset: log_start.max(partition.ends.log_start()),
-            last_offset: log_start.max(partition.ends.log_start()),
+            base_offset: log_start.max(partition.offsets.log_start()),
+            last_offset: log_start.max(partition.offsets.log_start()),
             segment: end.segment,
             position: u64::from(end.position),
             appended_at: now,
@@ -249,10 +250,10 @@ impl<D: Disk> State<D> {
 
     /// Records the file of a timed-out operation, which may still complete at any time. That is harmless as long as the
     /// file is never reused for other data.
-    pub(crate) fn note_unanswered(&mut self, error: &DiskError) {
+    pub(crate) fn record_if_timed_out(&mut self, error: &DiskError) {
         if error.fault == DiskFault::Timeout && error.op != DiskOp::Flush {
-            self.segments.unanswered.insert(error.file.clone());
-            self.segments.any_unanswered = true;
+            self.segments.timed_out_files.insert(error.file.clone());
+            self.segments.any_timed_out = true;
         }
     }
 
@@ -264,9 +265,9 @@ impl<D: Disk> State<D> {
         }
         for slot in 0..self.partitions.len() as u32 {
             let Some(partition) = self.partition(slot).filter(|p| p.offline) else { continue };
-            if partition.tail.unwritten_bytes() > 0 || partition.suspect {
+            if partition.tail.unwritten_bytes() > 0 || partition.flush_failed {
                 self.segments.any_offline = true;
-                self.mark_ripe(slot);
+                self.mark_write_due(slot);
             } else {
                 partition.offline = false;
             }

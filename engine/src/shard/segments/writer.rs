@@ -13,19 +13,19 @@ use crate::base::{Bug, Offset, Site, buggify, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Slice};
 use crate::log::names::SegmentFile;
 use crate::log::segments::Place;
-use crate::partition::next_write::{Lane, SegmentFailure, Step};
-use crate::partition::segment_file::{FileKey, Handle};
+use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
+use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::health::space::SpaceLevel;
 use crate::shard::state::Shard;
 use crate::shard::transfer::write_chunks;
 
 /// The usual number of partitions written concurrently. Segment writes compete with the journal for the device: 8
 /// workers double the tail latency of acknowledgements, while fewer than 3 cannot keep up with small segments.
-const LANES: usize = 3;
+const WORKERS: usize = 3;
 
 /// The number of partitions written concurrently when the writer is lagging. A load spread over many partitions frees
 /// memory through small writes, and three of those do not saturate the device.
-const LANES_BEHIND: usize = 8;
+const WORKERS_WHEN_LAGGING: usize = 8;
 
 /// The maximum number of buffers in flight for one partition.
 const BUFFERS_IN_FLIGHT: usize = 4;
@@ -34,17 +34,18 @@ impl<D: Disk> Shard<D> {
     /// Runs segment writing, checkpoints, read-ahead, scrubbing and file deletion until [`Shard::close`]. Spawn it
     /// once.
     pub async fn run_writer(&self) {
-        let workers = join_all((0..LANES_BEHIND).map(|number| self.run_lane(number >= LANES)));
-        let checkpoints = join(self.run_checkpoints(), self.run_preparer());
+        let workers =
+            join_all((0..WORKERS_WHEN_LAGGING).map(|number| self.run_segment_worker(number >= WORKERS)));
+        let checkpoints = join(self.run_checkpoints(), self.run_journal_preallocator());
         let maintenance = join(self.run_scrub(), self.run_deletions());
         join4(workers, checkpoints, self.run_read_ahead(), maintenance).await;
     }
 
     /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging.
-    async fn run_lane(&self, is_extra: bool) {
-        let mut gathered = Lane::new();
+    async fn run_segment_worker(&self, is_extra: bool) {
+        let mut gathered = GatheredWrite::new();
         loop {
-            let wait = self.inner.written.wait();
+            let wait = self.inner.writer_wakeup.wait();
             let slot = {
                 let mut state = self.inner.state.borrow_mut();
                 let is_idle = is_extra && !state.above_write_behind(&self.inner.disk);
@@ -67,8 +68,8 @@ impl<D: Disk> Shard<D> {
     /// Returns the disk error if a partition could not be written. The journal must then be kept.
     pub(crate) async fn write_everything(&self) -> DiskResult<()> {
         self.inner.state.borrow_mut().segments.force_below = u64::MAX;
-        join_all((0..LANES_BEHIND).map(|_| async {
-            let mut gathered = Lane::new();
+        join_all((0..WORKERS_WHEN_LAGGING).map(|_| async {
+            let mut gathered = GatheredWrite::new();
             loop {
                 let slot = self.inner.state.borrow_mut().next_write(&self.inner.disk);
                 let Some(slot) = slot else { return };
@@ -88,10 +89,10 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    async fn write_slot(&self, slot: u32, gathered: &mut Lane<D::Chunk>) {
+    async fn write_slot(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) {
         let written = self.write_partition(slot, gathered).await;
         if let Err(error) = &written {
-            self.is_out_of_space(error);
+            self.record_if_out_of_space(error);
             self.segment_failed(slot, error, SegmentFailure::Write);
         }
         let mut state = self.inner.state.borrow_mut();
@@ -100,10 +101,10 @@ impl<D: Disk> Shard<D> {
         {
             tracing::warn!(partition = %partition.key, "segment write succeeded; the partition accepts appends again");
         }
-        state.release(slot);
-        state.keep_room(&self.inner.disk);
+        state.release_write_lock(slot);
+        state.evict_if_pool_low(&self.inner.disk);
         drop(state);
-        self.inner.room.notify();
+        self.inner.capacity_freed.notify();
         self.inner.files.notify();
     }
 
@@ -111,22 +112,22 @@ impl<D: Disk> Shard<D> {
     /// since the last successful flush is uncertain and is rewritten too.
     pub(crate) fn segment_failed(&self, slot: u32, error: &DiskError, failure: SegmentFailure) {
         let mut state = self.inner.state.borrow_mut();
-        state.note_unanswered(error);
+        state.record_if_timed_out(error);
         state.stats.segment_errors += 1;
         state.segments.error = Some(error.clone());
-        (state.segments.any_offline, state.had_flaws) = (true, true);
+        (state.segments.any_offline, state.had_unhealthy_partitions) = (true, true);
         let Some(partition) = state.partition(slot) else { return };
         if !partition.offline && !self.has_lost_directory() {
             tracing::error!(partition = %partition.key, %error, "segment I/O failed; the partition rejects appends until a retry succeeds");
         }
         partition.offline = true;
         if failure == SegmentFailure::Flush {
-            partition.suspect();
+            partition.on_flush_failed();
         }
     }
 
     /// Waits for a partition's write lock, which excludes the segment workers. Returns false if it was removed.
-    pub(crate) async fn hold(&self, slot: u32) -> bool {
+    pub(crate) async fn lock_partition_writes(&self, slot: u32) -> bool {
         loop {
             let wait = self.inner.files.wait();
             {
@@ -141,15 +142,15 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Releases a partition's write lock and wakes the tasks waiting for it.
-    pub(crate) fn let_go(&self, slot: u32) {
-        self.inner.state.borrow_mut().release(slot);
+    pub(crate) fn unlock_partition_writes(&self, slot: u32) {
+        self.inner.state.borrow_mut().release_write_lock(slot);
         self.inner.files.notify();
-        self.inner.written.notify();
+        self.inner.writer_wakeup.notify();
     }
 
     /// Writes one partition until the remainder is smaller than a full transfer and no checkpoint needs it.
-    async fn write_partition(&self, slot: u32, gathered: &mut Lane<D::Chunk>) -> DiskResult<()> {
-        self.rewrite_suspect(slot).await?;
+    async fn write_partition(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) -> DiskResult<()> {
+        self.rewrite_after_failed_flush(slot).await?;
         loop {
             let step = {
                 let mut state = self.inner.state.borrow_mut();
@@ -158,25 +159,25 @@ impl<D: Disk> Shard<D> {
                 partition.next_step(gathered, preallocate)
             };
             match step {
-                Step::Rest => return Ok(()),
-                Step::Open => drop(self.open_active(slot).await?),
-                Step::Keep => {
-                    gathered.keep_all();
-                    self.take_written(slot, gathered, None).await?;
-                    if !self.inner.state.borrow().wants_more(slot) {
+                SegmentWriteStep::Idle => return Ok(()),
+                SegmentWriteStep::Open => drop(self.open_active(slot).await?),
+                SegmentWriteStep::Buffer => {
+                    gathered.buffer_all();
+                    self.complete_segment_write(slot, gathered, None).await?;
+                    if !self.inner.state.borrow().should_keep_writing(slot) {
                         return Ok(());
                     }
                 }
-                Step::Name(dir) => self.name_segment(slot, &dir).await?,
-                Step::Roll => self.roll_segment(slot).await?,
-                Step::Write { file, at, allocate } => {
+                SegmentWriteStep::SyncDirectory(dir) => self.sync_segment_dir(slot, &dir).await?,
+                SegmentWriteStep::Roll => self.roll_segment(slot).await?,
+                SegmentWriteStep::Write { file, at, allocate } => {
                     if let Some(bytes) = allocate {
-                        self.allocate_ahead(slot, &file, bytes).await?;
+                        self.preallocate_segment(slot, &file, bytes).await?;
                     }
                     self.write_blocks(&file, at, gathered).await?;
-                    self.take_written(slot, gathered, Some(&file)).await?;
+                    self.complete_segment_write(slot, gathered, Some(&file)).await?;
                     let state = self.inner.state.borrow();
-                    if !state.wants_more(slot) {
+                    if !state.should_keep_writing(slot) {
                         return Ok(());
                     }
                 }
@@ -186,21 +187,21 @@ impl<D: Disk> Shard<D> {
 
     /// Preallocates a segment file up to `bytes`, without using reserved disk space. Running out of space is not an
     /// error here, because the data itself may still fit.
-    async fn allocate_ahead(&self, slot: u32, file: &D::File, bytes: u64) -> DiskResult<()> {
+    async fn preallocate_segment(&self, slot: u32, file: &D::File, bytes: u64) -> DiskResult<()> {
         {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let Some(partition) = state.partitions[slot as usize].as_deref_mut() else { return Ok(()) };
             let additional = bytes.saturating_sub(partition.segment.reserved);
-            if !state.health.has_room_for(additional) || buggify(Site::NothingAhead) {
+            if !state.health.has_space_for(additional) || buggify(Site::NothingAhead) {
                 partition.segment.allocated = partition.segment.reserved;
                 return Ok(());
             }
-            state.health.spend_space(additional);
+            state.health.record_admitted(additional);
         }
         let allocated = self.inner.disk.allocate(file, bytes).await;
         if let Err(error) = &allocated
-            && !self.is_out_of_space(error)
+            && !self.record_if_out_of_space(error)
         {
             return allocated;
         }
@@ -215,7 +216,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Returns the active segment's file, opening it if necessary. `None` if the partition was removed.
-    pub(crate) async fn open_active(&self, slot: u32) -> DiskResult<Option<Handle<D>>> {
+    pub(crate) async fn open_active(&self, slot: u32) -> DiskResult<Option<SegmentHandle<D>>> {
         let (key, opened, written) = {
             let mut state = self.inner.state.borrow_mut();
             let Some(partition) = state.partition(slot) else { return Ok(None) };
@@ -239,7 +240,7 @@ impl<D: Disk> Shard<D> {
         };
         let mut state = self.inner.state.borrow_mut();
         if !opened {
-            state.segments.new_names.partitions.insert(key.partition);
+            state.segments.unsynced_dirs.partitions.insert(key.partition);
         }
         if let Some(partition) = state.partition(slot)
             && partition.file_key(SegmentFile::Log) == key
@@ -250,18 +251,18 @@ impl<D: Disk> Shard<D> {
                 segment.opened = true;
                 segment.allocated = bytes;
                 segment.reserved = bytes;
-                segment.used_before = in_place / BLOCK as u64 * BLOCK as u64;
+                segment.recycled_bytes = in_place / BLOCK as u64 * BLOCK as u64;
             }
         }
         Ok(Some(file))
     }
 
     /// Makes the active segment's directory entries durable, so that journaled extents can refer to the file.
-    async fn name_segment(&self, slot: u32, dir: &FileName) -> DiskResult<()> {
+    async fn sync_segment_dir(&self, slot: u32, dir: &FileName) -> DiskResult<()> {
         self.inner.disk.make_dir(dir).await?;
         self.inner.disk.sync_dir(dir).await?;
         if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
-            partition.segment.named = true;
+            partition.segment.directory_synced = true;
         }
         Ok(())
     }
@@ -272,19 +273,22 @@ impl<D: Disk> Shard<D> {
         &self,
         file: &D::File,
         mut at: u64,
-        gathered: &mut Lane<D::Chunk>,
+        gathered: &mut GatheredWrite<D::Chunk>,
     ) -> DiskResult<()> {
         let total = gathered.open.len() + gathered.slices.iter().map(|s| s.len()).sum::<usize>();
         let mut blocks = total / BLOCK * BLOCK;
-        assert!(gathered.placed == 0 || blocks == total, "the data before an extent must be block-aligned");
-        let mut source = Source { open: &gathered.open, slices: &gathered.slices, index: 0, offset: 0 };
+        assert!(
+            gathered.extent_bytes == 0 || blocks == total,
+            "the data before an extent must be block-aligned"
+        );
+        let mut source = GatherCursor { open: &gathered.open, slices: &gathered.slices, index: 0, offset: 0 };
         while blocks > 0 {
             let mut chunks: SmallVec<[D::Chunk; BUFFERS_IN_FLIGHT]> = SmallVec::new();
             while blocks > 0 && chunks.len() < BUFFERS_IN_FLIGHT {
                 let bytes = blocks.min(IO_BYTES_MAX);
                 // A worker waits for memory only while it holds no buffers. Otherwise workers could deadlock.
                 let taken = if chunks.is_empty() {
-                    Some(self.take_io(bytes).await)
+                    Some(self.acquire_io_buffer(bytes).await)
                 } else {
                     self.inner.disk.take(bytes)
                 };
@@ -295,33 +299,33 @@ impl<D: Disk> Shard<D> {
             }
             at = write_chunks(&self.inner.disk, file, at, &chunks).await?;
             drop(chunks);
-            self.inner.room.notify();
+            self.inner.capacity_freed.notify();
         }
-        gathered.rest.clear();
-        gathered.rest.resize(total % BLOCK, 0);
-        source.fill(&mut gathered.rest);
-        gathered.last.iter().for_each(|slice| gathered.rest.extend_from_slice(slice));
-        std::mem::swap(&mut gathered.open, &mut gathered.rest);
+        gathered.next_open.clear();
+        gathered.next_open.resize(total % BLOCK, 0);
+        source.fill(&mut gathered.next_open);
+        gathered.last.iter().for_each(|slice| gathered.next_open.extend_from_slice(slice));
+        std::mem::swap(&mut gathered.open, &mut gathered.next_open);
         Ok(())
     }
 
     /// Advances the partition past the batches that are now in the segment or the open block, and writes any index
     /// blocks that have become full.
-    async fn take_written(
+    async fn complete_segment_write(
         &self,
         slot: u32,
-        gathered: &mut Lane<D::Chunk>,
-        file: Option<&Handle<D>>,
+        gathered: &mut GatheredWrite<D::Chunk>,
+        file: Option<&SegmentHandle<D>>,
     ) -> DiskResult<()> {
         let blocks = {
             let mut guard = self.inner.state.borrow_mut();
             let state = &mut *guard;
             let Some(partition) = state.partitions[slot as usize].as_deref_mut() else { return Ok(()) };
-            let bytes = partition.take_written(gathered, self.inner.now.get());
+            let bytes = partition.apply_write(gathered, self.inner.now.get());
             state.tails.mark_written(bytes);
             state.stats.segment_bytes += bytes as u64;
             if let Some(file) = file {
-                state.segments.handles.wrote(partition.file_key(SegmentFile::Log), file);
+                state.segments.handles.mark_unflushed(partition.file_key(SegmentFile::Log), file);
             }
             partition.full_index_blocks()
         };
@@ -337,14 +341,14 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Writes whole blocks of an index file, which the next checkpoint makes durable.
-    async fn write_index(&self, key: FileKey, at: u64, bytes: &[u8]) -> DiskResult<Handle<D>> {
+    async fn write_index(&self, key: FileKey, at: u64, bytes: &[u8]) -> DiskResult<SegmentHandle<D>> {
         let file = self.file_to_write(key).await?;
         // Writing the first block of an index creates its file.
         if at == 0 {
-            self.inner.state.borrow_mut().segments.new_names.partitions.insert(key.partition);
+            self.inner.state.borrow_mut().segments.unsynced_dirs.partitions.insert(key.partition);
         }
         self.write_padded(&file, at, bytes).await?;
-        self.inner.state.borrow_mut().segments.handles.wrote(key, &file);
+        self.inner.state.borrow_mut().segments.handles.mark_unflushed(key, &file);
         Ok(file)
     }
 
@@ -353,7 +357,7 @@ impl<D: Disk> Shard<D> {
         let mut at = at;
         for part in bytes.chunks(IO_BYTES_MAX) {
             let padded = part.len().next_multiple_of(BLOCK);
-            let mut buffer = self.take_io(padded).await;
+            let mut buffer = self.acquire_io_buffer(padded).await;
             buffer[..part.len()].copy_from_slice(part);
             buffer[part.len()..padded].fill(0);
             let chunk = self.inner.disk.seal(buffer, padded);
@@ -374,7 +378,7 @@ impl<D: Disk> Shard<D> {
             // Roll the segment list and the writer together, since a checkpoint may run before the next write.
             partition.written.roll(self.inner.now.get());
             assert!(partition.written.end_place() == Place { segment: next, position: 0 });
-            partition.leave_segment(next);
+            partition.roll_segment(next);
             state.stats.segments_rolled += 1;
             next
         };
@@ -405,7 +409,7 @@ impl<D: Disk> Shard<D> {
         if self.inner.state.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
             return Ok(());
         }
-        self.rewrite_suspect(slot).await?;
+        self.rewrite_after_failed_flush(slot).await?;
         // After recovery the file is not open yet, and its last block exists only in memory.
         let Some(file) = self.open_active(slot).await? else { return Ok(()) };
         let (log, at, open, size, flush_failures) = {
@@ -414,7 +418,7 @@ impl<D: Disk> Shard<D> {
             partition.segment.index.finish();
             let segment = &partition.segment;
             let log = partition.file_key(SegmentFile::Log);
-            (log, segment.aligned, segment.open.clone(), segment.size(), partition.doubts)
+            (log, segment.aligned, segment.open.clone(), segment.size(), partition.flush_failures)
         };
         let disk = &self.inner.disk;
         if !open.is_empty() {
@@ -426,22 +430,22 @@ impl<D: Disk> Shard<D> {
         self.until_no_checkpoint_flushes(log).await;
         let ends = {
             let mut state = self.inner.state.borrow_mut();
-            if state.partition(slot).is_some_and(|p| p.doubts != flush_failures) {
+            if state.partition(slot).is_some_and(|p| p.flush_failures != flush_failures) {
                 return Err(DiskError::found(DiskOp::Flush, log.name()));
             }
-            state.segments.handles.flushed(log);
+            state.segments.handles.mark_flushed(log);
             let Some(partition) = state.partition(slot) else { return Ok(()) };
             (partition.segment.allocated, partition.segment.reserved) = (size, 0);
-            partition.segment.used_before = 0;
+            partition.segment.recycled_bytes = 0;
             partition.segment.flushed = partition.segment.aligned;
-            partition.index_ends()
+            partition.index_remainders()
         };
         for (key, at, bytes) in ends {
             let file = self.write_index(key, at, &bytes).await?;
             disk.truncate(&file, at + bytes.len() as u64).await?;
             // Keep the index marked unflushed until this completes, because a concurrent checkpoint may depend on it.
             self.flush_segment(slot, &file).await?;
-            self.inner.state.borrow_mut().segments.handles.flushed(key);
+            self.inner.state.borrow_mut().segments.handles.mark_flushed(key);
         }
         if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
             partition.segment.sealed = true;
@@ -470,14 +474,14 @@ impl<D: Disk> Shard<D> {
 }
 
 /// A read cursor over the open block followed by the gathered slices.
-struct Source<'a, C> {
+struct GatherCursor<'a, C> {
     open: &'a [u8],
     slices: &'a [Slice<C>],
     index: usize,
     offset: usize,
 }
 
-impl<C: std::ops::Deref<Target = [u8]>> Source<'_, C> {
+impl<C: std::ops::Deref<Target = [u8]>> GatherCursor<'_, C> {
     fn fill(&mut self, mut out: &mut [u8]) {
         let n = out.len().min(self.open.len());
         out[..n].copy_from_slice(&self.open[..n]);

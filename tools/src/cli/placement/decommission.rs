@@ -6,7 +6,7 @@ use std::thread::sleep;
 
 use clap::Args;
 use engine::base::NodeId;
-use engine::controller::balance::{Plan, vacate};
+use engine::controller::balance::{RebalancePlan, plan_decommission};
 use wire::ErrorCode;
 use wire::describe_configs::RESOURCE_BROKER;
 
@@ -54,7 +54,7 @@ pub(in crate::cli) fn run(cluster: &mut Cluster, args: &DecommissionArgs, look: 
     if first.members.iter().all(|member| member.node != NodeId(node)) {
         anyhow::bail!("there is no broker {node}");
     }
-    let plan = vacate(&first.members, &first.holdings);
+    let plan = plan_decommission(&first.members, &first.holdings);
     check(&first, &plan, node)?;
     let planned = Planned { survey: &first, moves: &plan.moves, rate };
     if !look.is_json() {
@@ -98,7 +98,7 @@ fn empty(cluster: &mut Cluster, leaving: Leaving, rate: u64, stop: &AtomicBool) 
             return Ok(End::Stopped);
         }
         let survey = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
-        let plan = vacate(&survey.members, &survey.holdings);
+        let plan = plan_decommission(&survey.members, &survey.holdings);
         check(&survey, &plan, leaving.node)?;
         if plan.before.leaving == 0 {
             return Ok(End::Done);
@@ -150,7 +150,7 @@ pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[Change]) -> an
 }
 
 /// What nobody else can have keeps the broker.
-fn check(survey: &Survey, plan: &Plan, node: i32) -> anyhow::Result<()> {
+fn check(survey: &Survey, plan: &RebalancePlan, node: i32) -> anyhow::Result<()> {
     let name = |at: &usize| format!("{}/{}", survey.places[*at].0, survey.places[*at].1);
     if let Some(first) = plan.stuck.first() {
         let topics: BTreeSet<&str> = plan.stuck.iter().map(|at| survey.places[*at].0.as_str()).collect();

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use engine::base::NodeId;
-use engine::controller::balance::{Move, steps};
+use engine::controller::balance::{PartitionMove, steps};
 use perf::load::client::ClientError;
 use perf::report::units;
 
@@ -35,7 +35,7 @@ pub(super) enum End {
 pub(super) fn execute(
     cluster: &mut Cluster,
     survey: &Survey,
-    planned: &[Move],
+    planned: &[PartitionMove],
     rate: u64,
     stop: &AtomicBool,
 ) -> anyhow::Result<End> {
@@ -46,7 +46,7 @@ pub(super) fn execute(
         eprintln!("step {number} of {}: {}, {bytes}", steps.len(), counted(step.len(), "partition"));
         end = take(cluster, survey, step, &mut throttle, stop);
         if !matches!(end, Ok(End::Done)) {
-            let back = step.iter().map(|one| (survey.places[one.at].clone(), None)).collect();
+            let back = step.iter().map(|one| (survey.places[one.input_index].clone(), None)).collect();
             take_back(cluster, &back)?;
             break;
         }
@@ -59,15 +59,17 @@ pub(super) fn execute(
 fn take(
     cluster: &mut Cluster,
     survey: &Survey,
-    step: &[Move],
+    step: &[PartitionMove],
     throttle: &mut Throttle,
     stop: &AtomicBool,
 ) -> anyhow::Result<End> {
     let copies: Vec<Copied<'_>> =
         step.iter().filter(|one| one.bytes > 0).map(|one| copied(survey, one)).collect();
     patiently(cluster, |cluster| throttle.limit(cluster, &copies))?;
-    let wanted: Wanted =
-        step.iter().map(|one| (survey.places[one.at].clone(), Some(numbers(&one.replicas)))).collect();
+    let wanted: Wanted = step
+        .iter()
+        .map(|one| (survey.places[one.input_index].clone(), Some(numbers(&one.replicas))))
+        .collect();
     patiently(cluster, |cluster| reassign(cluster, &wanted))?;
     let is_ours = |place: &Place| wanted.contains_key(place);
     if until_still(cluster, stop, is_ours)? == End::Stopped {
@@ -124,8 +126,8 @@ pub(super) fn patiently<T>(
     }
 }
 
-fn copied<'a>(survey: &'a Survey, one: &Move) -> Copied<'a> {
-    let ((topic, partition), holding) = (&survey.places[one.at], &survey.holdings[one.at]);
+fn copied<'a>(survey: &'a Survey, one: &PartitionMove) -> Copied<'a> {
+    let ((topic, partition), holding) = (&survey.places[one.input_index], &survey.holdings[one.input_index]);
     let to = one.replicas.iter().copied().filter(|node| !holding.replicas.contains(node));
     Copied {
         topic,

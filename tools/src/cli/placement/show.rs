@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use engine::base::NodeId;
-use engine::controller::balance::{Holding, Move, duration, steps};
+use engine::controller::balance::{PartitionMove, PlannerPartition, duration, steps};
 use perf::report::units;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ const ROWS_MAX: usize = 20;
 /// What has to move.
 pub(super) struct Planned<'a> {
     pub(super) survey: &'a Survey,
-    pub(super) moves: &'a [Move],
+    pub(super) moves: &'a [PartitionMove],
     /// Bytes a second; 0 is no limit.
     pub(super) rate: u64,
 }
@@ -40,24 +40,24 @@ impl Planned<'_> {
         (self.rate > 0).then(|| duration(holdings, &steps(holdings, self.moves), self.rate))
     }
 
-    fn after(&self) -> Vec<Holding> {
+    fn after(&self) -> Vec<PlannerPartition> {
         let mut after = self.survey.holdings.clone();
         for one in self.moves {
-            after[one.at].replicas.clone_from(&one.replicas);
+            after[one.input_index].replicas.clone_from(&one.replicas);
         }
         after
     }
 
     /// The keys of a plan: partitions, bytes, seconds and brokers.
     pub(super) fn json(&self) -> [(&'static str, Value); 4] {
-        let one = |one: &Move| {
+        let one = |one: &PartitionMove| {
             let ((topic, partition), old) =
-                (&self.survey.places[one.at], &self.survey.holdings[one.at].replicas);
+                (&self.survey.places[one.input_index], &self.survey.holdings[one.input_index].replicas);
             json!({"topic": topic, "partition": partition, "replicas": numbers(old),
                 "new_replicas": numbers(&one.replicas), "bytes": one.bytes})
         };
         let after = self.after();
-        let broker = |member: &engine::controller::balance::Member| {
+        let broker = |member: &engine::controller::balance::PlannerBroker| {
             let (old, new) = (load(&self.survey.holdings, member.node), load(&after, member.node));
             json!({"id": member.node.0, "rack": member.rack, "bytes": old.bytes, "replicas": old.replicas,
                 "leads": old.leads, "new_bytes": new.bytes, "new_replicas": new.replicas, "new_leads": new.leads})
@@ -91,9 +91,9 @@ impl Planned<'_> {
             .collect();
         let mut out = table_within(room, &["BROKER", "RACK", "BYTES", "REPLICAS", "LEADERS"], &brokers);
         let list = |nodes: &[NodeId]| numbers(nodes).iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-        let row = |one: &Move| {
+        let row = |one: &PartitionMove| {
             let ((topic, partition), old) =
-                (&self.survey.places[one.at], &self.survey.holdings[one.at].replicas);
+                (&self.survey.places[one.input_index], &self.survey.holdings[one.input_index].replicas);
             vec![
                 topic.clone(),
                 partition.to_string(),
@@ -125,7 +125,7 @@ impl Planned<'_> {
     }
 }
 
-fn load(holdings: &[Holding], node: NodeId) -> Load {
+fn load(holdings: &[PlannerPartition], node: NodeId) -> Load {
     let held = || holdings.iter().filter(|holding| holding.replicas.contains(&node));
     Load {
         bytes: held().map(|holding| holding.bytes).sum(),
@@ -136,15 +136,24 @@ fn load(holdings: &[Holding], node: NodeId) -> Load {
 
 #[cfg(test)]
 mod tests {
-    use engine::controller::balance::{Member, Standing, plan};
+    use engine::controller::balance::{BrokerAvailability, PlannerBroker, plan};
 
     use super::*;
 
     #[test]
     fn a_plan_tells_what_becomes_of_each_broker() {
-        let member = |node| Member { node: NodeId(node), rack: None, room: None, standing: Standing::Stays };
-        let holding =
-            Holding { replicas: vec![NodeId(1)], bytes: 40_000_000, is_fixed: false, may_shrink: false };
+        let member = |node| PlannerBroker {
+            node: NodeId(node),
+            rack: None,
+            capacity: None,
+            availability: BrokerAvailability::Active,
+        };
+        let holding = PlannerPartition {
+            replicas: vec![NodeId(1)],
+            bytes: 40_000_000,
+            is_fixed: false,
+            may_shrink: false,
+        };
         let survey = Survey {
             members: vec![member(1), member(2)],
             holdings: vec![holding; 2],

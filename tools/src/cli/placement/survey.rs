@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use engine::base::NodeId;
-use engine::controller::balance::{Holding, Member, Standing, room};
+use engine::controller::balance::{BrokerAvailability, PlannerBroker, PlannerPartition, usable_capacity};
 use perf::load::client::ClientError;
 use wire::{ApiKey, describe_log_dirs};
 
@@ -23,8 +23,8 @@ pub(super) struct Leaving {
 
 /// A cluster at one moment.
 pub(super) struct Survey {
-    pub(super) members: Vec<Member>,
-    pub(super) holdings: Vec<Holding>,
+    pub(super) members: Vec<PlannerBroker>,
+    pub(super) holdings: Vec<PlannerPartition>,
     /// The names of the partitions, in the order of `holdings`.
     pub(super) places: Vec<Place>,
     /// Partitions that nobody leads, by their place there.
@@ -51,11 +51,16 @@ pub(super) fn survey(cluster: &mut Cluster, leaving: Option<Leaving>) -> Result<
     let member = |node: i32, rack: Option<String>, is_there: bool| {
         let disk = disks.get(&node);
         let standing = match leaving {
-            Some(leaving) if leaving.node == node => Standing::Leaves,
-            _ if !is_there || disk.is_some_and(|disk| disk.is_cordoned) => Standing::Away,
-            _ => Standing::Stays,
+            Some(leaving) if leaving.node == node => BrokerAvailability::Leaving,
+            _ if !is_there || disk.is_some_and(|disk| disk.is_cordoned) => BrokerAvailability::Unreachable,
+            _ => BrokerAvailability::Active,
         };
-        Member { node: NodeId(node), rack, room: disk.and_then(|disk| disk.room), standing }
+        PlannerBroker {
+            node: NodeId(node),
+            rack,
+            capacity: disk.and_then(|disk| disk.room),
+            availability: standing,
+        }
     };
     let there = cluster.members.iter().map(|(node, info)| member(*node, info.rack.clone(), true));
     let gone = away.iter().filter(|(node, _)| !cluster.members.contains_key(node));
@@ -71,7 +76,7 @@ pub(super) fn survey(cluster: &mut Cluster, leaving: Option<Leaving>) -> Result<
             if partition.leader < 0 {
                 leaderless.push(places.len());
             }
-            holdings.push(Holding {
+            holdings.push(PlannerPartition {
                 replicas: wanted(partition, moving),
                 bytes: sizes.get(&place).copied().unwrap_or(0),
                 is_fixed: moving.is_some() || partition.leader < 0,
@@ -118,7 +123,7 @@ fn disk(cluster: &mut Cluster, node: i32, sizes: &mut HashMap<Place, u64>) -> Re
         }
         is_cordoned &= dir.is_cordoned || dir.error_code.is_err();
         let told = u64::try_from(dir.total_bytes).ok().zip(u64::try_from(dir.usable_bytes).ok());
-        rooms = rooms.zip(told).map(|(sum, (total, free))| sum + room(total, free, held));
+        rooms = rooms.zip(told).map(|(sum, (total, free))| sum + usable_capacity(total, free, held));
     }
     Ok(Disk { room: rooms, is_cordoned })
 }

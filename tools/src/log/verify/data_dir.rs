@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use engine::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey};
 use engine::io::FileName;
-use engine::journal::{Entry, EntryKind, LogEnd};
+use engine::journal::{EntryKind, JournalEntry, LogEnd};
 use engine::log::names::SegmentFile;
 use engine::log::segments::{Applied, Place};
 use engine::metadata::Image;
 use engine::metadata::storage::{self, Verdict};
 use engine::partition::PartitionState;
-use engine::shard::{FrameReader, Included, ReadFrame, RecoveryError, blocks_of};
+use engine::shard::{CheckpointCoverage, FrameReader, ReadFrame, RecoveryError, read_extent_blocks};
 use futures_util::FutureExt;
 use store::ReadOnlyDisk;
 
@@ -95,7 +95,7 @@ impl Known {
     /// Whether what a core's journal has of it under this generation continues it.
     fn takes(&self, core: u16, generation: u32) -> bool {
         let is_here = self.core == core || self.core == u16::MAX;
-        let is_open = !self.broken && !self.ended && !self.state.fenced;
+        let is_open = !self.broken && !self.ended && !self.state.quarantined;
         is_here && is_open && generation == self.state.generation
     }
 }
@@ -183,7 +183,12 @@ pub(in crate::log) fn core_dirs(root: &Path) -> anyhow::Result<Vec<(u16, PathBuf
 
 /// What a core's journal says of whole partitions counts in place of what checkpoints do. What is wrong with the journal is
 /// told when its frames are read.
-fn restate(disk: &ReadOnlyDisk, core: u16, included: Included, known: &mut BTreeMap<PartitionKey, Known>) {
+fn restate(
+    disk: &ReadOnlyDisk,
+    core: u16,
+    included: CheckpointCoverage,
+    known: &mut BTreeMap<PartitionKey, Known>,
+) {
     let read = async { FrameReader::open(disk, CoreId(core), included).await?.states().await };
     let states = read.now_or_never().expect("a disk that only reads never waits");
     for state in states.unwrap_or_default() {
@@ -200,7 +205,7 @@ fn restate(disk: &ReadOnlyDisk, core: u16, included: Included, known: &mut BTree
 fn overlay<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
-    mut included: Included,
+    mut included: CheckpointCoverage,
     known: &mut BTreeMap<PartitionKey, Known>,
     report: &mut Report,
     out: &mut Lines<W>,
@@ -222,7 +227,7 @@ fn overlay<W: Write>(
                 disk.leave_out(file.clone());
                 (file, Some(0), "the journal header and first frame are both corrupt".to_owned())
             }
-            RecoveryError::Newer(file) => {
+            RecoveryError::NewerFormat(file) => {
                 disk.leave_out(file.clone());
                 (file, Some(0), "the journal has an unsupported newer format".to_owned())
             }
@@ -235,7 +240,7 @@ fn overlay<W: Write>(
 async fn replay<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
-    included: Included,
+    included: CheckpointCoverage,
     known: &mut BTreeMap<PartitionKey, Known>,
     report: &mut Report,
     out: &mut Lines<W>,
@@ -244,10 +249,10 @@ async fn replay<W: Write>(
     let mut unflushed = false;
     while let Some(frame) = reader.next().await? {
         match frame {
-            ReadFrame::Frame { sequence, view, proven, .. } if sequence > included.up_to => {
+            ReadFrame::Frame { sequence, view, is_flushed: proven, .. } if sequence > included.up_to => {
                 report.frames += 1;
                 for entry in view.entries() {
-                    for end in entry.ends().iter().filter(|_| !unflushed) {
+                    for end in entry.log_ends().iter().filter(|_| !unflushed) {
                         hear_of_end(core, end, known, report, out)?;
                     }
                     if holds(disk, core, &entry, proven, known, report, out).await? {
@@ -255,7 +260,7 @@ async fn replay<W: Write>(
                     }
                 }
             }
-            ReadFrame::Damaged { file, position, .. } => {
+            ReadFrame::Corrupt { file, position, .. } => {
                 let what = "a flushed journal frame is corrupt";
                 report.damage(out, &disk.path(&file).display().to_string(), Some(position), what)?;
             }
@@ -265,12 +270,12 @@ async fn replay<W: Write>(
         }
     }
     let end = reader.end();
-    for file in &end.headers_damaged {
+    for file in &end.headers_corrupt {
         let file = disk.path(file).display().to_string();
         let what = "the journal header is corrupt: recovery uses the first frame instead";
         out.line("torn", "Corrupt header", &[("file", file.into()), ("what", what.into())])?;
     }
-    if end.torn || end.begun {
+    if end.torn || end.has_partial_frame {
         let what = "the journal ends with frames that were never flushed: recovery discards them";
         out.line("torn", "Journal", &[("core", core.into()), ("what", what.into())])?;
     }
@@ -282,7 +287,7 @@ async fn replay<W: Write>(
 async fn holds<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
-    entry: &Entry<'_>,
+    entry: &JournalEntry<'_>,
     proven: bool,
     known: &mut BTreeMap<PartitionKey, Known>,
     report: &mut Report,
@@ -293,7 +298,7 @@ async fn holds<W: Write>(
     if !known.takes(core, place.generation) || known.head.end() != place.base_offset {
         return Ok(true);
     }
-    if blocks_of(disk, place, &extent).await?.is_some() {
+    if read_extent_blocks(disk, place, &extent).await?.is_some() {
         return Ok(true);
     }
     let file = FileName::partition_dir(place.key).join(SegmentFile::Log.name(place.segment));
@@ -337,7 +342,7 @@ fn hear_of_end<W: Write>(
 
 fn apply<W: Write>(
     core: u16,
-    entry: &Entry<'_>,
+    entry: &JournalEntry<'_>,
     known: &mut BTreeMap<PartitionKey, Known>,
     report: &mut Report,
     out: &mut Lines<W>,
@@ -381,7 +386,7 @@ fn verify_partition<W: Write>(
 ) -> anyhow::Result<()> {
     report.partitions += 1;
     let state = &known.state;
-    if state.fenced {
+    if state.quarantined {
         let what = "the partition is quarantined because its log could not be fully recovered";
         report.damage(out, &state.key.to_string(), None, what)?;
     }

@@ -102,7 +102,7 @@ fn sizes_follow_the_cgroup_and_not_the_machine() {
     let data = dir.path().join("data");
     let process = cage.start(&data, &SMALL);
     let said = process.said();
-    assert!(said.contains("this process may have 256 MiB of memory"), "{said}");
+    assert!(said.contains("the memory limit is 256 MiB"), "{said}");
     process.stop();
     let mut command = Command::new("sh");
     command.args(["-c", "echo $$ > \"$1\" && shift && exec \"$@\"", "sh"]).arg(cage.dir.join("cgroup.procs"));

@@ -67,9 +67,9 @@ fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
             "{health}"
         );
         let home = page(admin, "/");
-        assert!(home.contains("(this one)") && home.contains("<td>out of reach<td>0<td>3<td>0\n"), "{home}");
+        assert!(home.contains("(this broker)") && home.contains("<td>offline<td>0<td>3<td>0\n"), "{home}");
         assert!(
-            home.contains("lack a leader or a replica: 3</p>") && home.contains("<td>orders/2<td>"),
+            home.contains("under-replicated partitions: 3</p>") && home.contains("<td>orders/2<td>"),
             "{home}"
         );
     }

@@ -147,7 +147,11 @@ fn what_is_consumed_as_json_is_produced_again_whole() {
     assert!(said.err.contains("1 records sent") && said.err.contains("line 2"), "{}", said.err);
     world.ok(&["topic", "create", "one", "-p", "1"]);
     let said = world.feed(&["produce", "-t", "one", "--format", "json"], lines.as_bytes());
-    assert!(said.err.contains("line 1: one has partitions 0 to 0, no 2"), "{}", said.err);
+    assert!(
+        said.err.contains("line 1: one has partitions 0 to 0; partition 2 does not exist"),
+        "{}",
+        said.err
+    );
     assert_eq!(
         world.feed(&["produce", "-t", "one", "-f", "json", "-p", "-1"], lines.as_bytes()).code,
         Some(0)

@@ -78,7 +78,7 @@ fn a_reset_of_some_partitions_leaves_the_others() {
     world.refused(
         &["group", "reset-offsets", "pay", "-t", "orders:0,2", "--to-latest"],
         2,
-        "partitions 0 to 1, no 2",
+        "partitions 0 to 1; partition 2 does not exist",
     );
     world.refused(
         &["group", "reset-offsets", "pay", "-t", "none", "--to-latest"],

@@ -118,20 +118,20 @@ fn who_does_not_get_in_is_told_why() {
     secured.write("other.pem", &rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem());
     secured.write("typo", "security.protocoll=SSL\n");
     for (settings, code, says) in [
-        ("", 4, "speaks TLS"),
-        ("-X tls.ca=other.pem", 4, "name the authority"),
-        ("-X tls.ca=cert.pem", 4, "wants a login by"),
-        ("-X tls.ca=cert.pem -X user=nobody -X pass=open-sesame", 4, "SCRAM-SHA-256 was refused"),
-        ("-X tls.ca=cert.pem -X token=open-sesame", 4, "OAUTHBEARER was refused"),
+        ("", 4, "uses TLS"),
+        ("-X tls.ca=other.pem", 4, "specify the CA"),
+        ("-X tls.ca=cert.pem", 4, "requires SASL authentication with"),
+        ("-X tls.ca=cert.pem -X user=nobody -X pass=open-sesame", 4, "SCRAM-SHA-256 authentication failed"),
+        ("-X tls.ca=cert.pem -X token=open-sesame", 4, "OAUTHBEARER authentication failed"),
         (
             "-X tls.ca=cert.pem -X user=a -X pass=b -X sasl.mechanism=SCRAM-SHA-512",
             4,
-            "no mechanism SCRAM-SHA-512",
+            "does not offer SASL mechanism SCRAM-SHA-512",
         ),
         ("-X tls.ca=none.pem", 2, "cannot read none.pem"),
         ("-X user=a", 2, "needs a user and a password"),
         ("-X user=a -X pass=${env:NOT_SET}", 2, "NOT_SET is not set"),
-        ("-X user=a -X sasl.mechanism=GSSAPI", 2, "GSSAPI is not spoken"),
+        ("-X user=a -X sasl.mechanism=GSSAPI", 2, "unsupported SASL mechanism GSSAPI"),
         ("-X sasl.pasword=open-sesame", 2, "did you mean sasl.password"),
         ("-X open-sesame", 2, "NAME=VALUE"),
         ("-X tls.insecure_skip_verify=true", 2, "always verified"),
@@ -141,8 +141,8 @@ fn who_does_not_get_in_is_told_why() {
         secured.check(&format!("topic list {settings}"), code, says);
     }
     let plain = Secured::start("PLAINTEXT", &[]);
-    plain.check("topic list -X tls.ca=cert.pem", 4, "plain text");
-    plain.check("topic list -X user=a -X pass=b", 4, "takes no login");
+    plain.check("topic list -X tls.ca=cert.pem", 4, "plaintext listener");
+    plain.check("topic list -X user=a -X pass=b", 4, "does not use SASL");
 }
 
 #[test]

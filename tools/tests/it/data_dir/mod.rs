@@ -74,7 +74,7 @@ async fn run_shard(world: &World) -> Shard<SimDisk> {
         let ticket = loop {
             match shard.append(world.now(), key(i as i32 % PARTITIONS), &batch) {
                 Ok(appended) => break appended.ticket,
-                Err(AppendError::NoRoom) => shard.room().await,
+                Err(AppendError::Backpressure) => shard.wait_for_capacity().await,
                 Err(error) => panic!("{error}"),
             }
         };
@@ -237,7 +237,7 @@ fn what_a_broker_found_damaged_is_listed_from_its_directory() {
                     let first = fetched.slices.first().expect("a record");
                     from = engine::record::BatchHeader::peek(first).expect("a header").next_offset();
                 }
-                Err(engine::shard::FetchError::Fenced(range)) => break range,
+                Err(engine::shard::FetchError::Quarantined(range)) => break range,
                 Err(error) => panic!("{error}"),
             }
         };

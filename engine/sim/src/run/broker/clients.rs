@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use engine::node::Reason;
+use engine::node::CloseReason;
 use wire::{ApiKey, ErrorCode, Message};
 
 use super::damage::Damage;
@@ -78,8 +78,8 @@ impl Clients {
         match answer {
             Ok(body) => Some(body),
             // A producer that wants no answer is refused like that.
-            Err(Reason::Stopping | Reason::Client | Reason::SilentError) => None,
-            Err(Reason::Offline) if self.is_rough => None,
+            Err(CloseReason::Stopping | CloseReason::Client | CloseReason::SilentError) => None,
+            Err(CloseReason::Offline) if self.is_rough => None,
             Err(reason) => {
                 self.fail(format!("{key:?} {version} is answered with a closed connection: {reason:?}"));
                 None

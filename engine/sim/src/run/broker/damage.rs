@@ -15,7 +15,7 @@ use engine::base::PartitionKey;
 use engine::group::partition_of;
 use engine::log::DamagedRange;
 use engine::node::OFFSETS_TOPIC;
-use engine::shard::DamagedPart;
+use engine::shard::KnownCorruption;
 use wire::ErrorCode;
 
 use super::clients::Clients;
@@ -59,8 +59,8 @@ impl Damage {
 
 impl Clients {
     /// What `GET /damage` lists.
-    fn damages(&self) -> impl Iterator<Item = DamagedPart> {
-        self.node.cores.iter().flat_map(|core| core.shard.damages())
+    fn damages(&self) -> impl Iterator<Item = KnownCorruption> {
+        self.node.cores.iter().flat_map(|core| core.shard.known_corruptions())
     }
 
     /// Whether a file of a partition was ever damaged.
@@ -81,7 +81,7 @@ impl Clients {
         }
         let holds = |range: &DamagedRange| (range.first.0..range.end.0).contains(&at);
         let listed = self.damages().find_map(|part| match part {
-            DamagedPart::Range(key, range) if key == partition.key && holds(&range) => Some(range),
+            KnownCorruption::Range(key, range) if key == partition.key && holds(&range) => Some(range),
             _ => None,
         });
         // What the disk only failed to read once is read again.
@@ -102,7 +102,7 @@ impl Clients {
     pub(super) fn hear_of_journals(&self, partitions: &[Rc<Partition>]) -> Finding {
         let fenced: Vec<PartitionKey> = self
             .damages()
-            .filter_map(|part| if let DamagedPart::Journal(key, _) = part { Some(key) } else { None })
+            .filter_map(|part| if let KnownCorruption::Journal(key, _) = part { Some(key) } else { None })
             .collect();
         let atlas = self.damage.atlas.borrow();
         if let Some(intact) = fenced.iter().find(|key| !atlas.is_suspect(key)) {
@@ -119,7 +119,7 @@ impl Clients {
     /// Whether people are told that a journal is damaged.
     fn is_told(&self) -> bool {
         self.world.has_file(|name| name.contains("/damaged-journal-"))
-            || self.damages().any(|part| matches!(part, DamagedPart::Journal(..)))
+            || self.damages().any(|part| matches!(part, KnownCorruption::Journal(..)))
     }
 
     /// Whether a partition may have lost something with a journal or a checkpoint, and people are told.
@@ -139,7 +139,7 @@ impl Clients {
         let index = partition_of(&group_name(group), entry.topic.partitions.len() as i32);
         let own = PartitionKey { topic: entry.topic.id, index };
         let is_listed = self.damages().any(|part| match part {
-            DamagedPart::Range(key, _) | DamagedPart::Journal(key, _) => key == own,
+            KnownCorruption::Range(key, _) | KnownCorruption::Journal(key, _) => key == own,
         });
         let mut lost = self.damage.groups.borrow_mut();
         if is_listed || self.may_have_lost(&own) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::base::{NodeId, PartitionKey, Signal};
 use engine::io::Runtime;
 use engine::metadata::{Image, PartitionState};
-use engine::shard::{ReplicaEnds, Shard};
+use engine::shard::{ReplicaOffsets, Shard};
 use wire::Message;
 
 use super::ledger::Partition;
@@ -175,8 +175,8 @@ impl Brokers {
         broker: usize,
         key: PartitionKey,
         state: &PartitionState,
-    ) -> Option<ReplicaEnds> {
-        self.shard(broker, state)?.replica_ends(key)
+    ) -> Option<ReplicaOffsets> {
+        self.shard(broker, state)?.replica_offsets(key)
     }
 
     /// A new connection to one of them, to whichever core.

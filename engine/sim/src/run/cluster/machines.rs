@@ -87,7 +87,7 @@ impl<'a> Machines<'a> {
             secret: Secret::new("known to all three"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: others.map(|other| (id(other), Net::address(other))).collect(),
-            names_itself: founds,
+            is_listed_voter: founds,
             bootstrap: if founds { Vec::new() } else { vec![Net::address(known)] },
             address: Net::address(broker),
         };
@@ -135,7 +135,7 @@ impl<'a> Machines<'a> {
         let was_full = machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
         self.brokers.story.borrow_mut().closes += 1;
         let result = self.universe.run_until(broker, async move {
-            node.cores[0].leave_cluster().await;
+            node.cores[0].controlled_shutdown().await;
             let result = node.stop().await;
             node.hang_up();
             result

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use engine::record::EndMarker;
-use engine::shard::Bounds;
+use engine::shard::LogBounds;
 
 use super::consumer::Seen;
 
@@ -141,7 +141,7 @@ impl Model {
     }
 
     /// Holds what the partition says of its ends against what it was given.
-    pub(super) fn judge(&mut self, bounds: &Bounds) -> Result<(), String> {
+    pub(super) fn judge(&mut self, bounds: &LogBounds) -> Result<(), String> {
         let (start, high_watermark) = (bounds.log_start.0, bounds.high_watermark.0);
         let undecided = |fate: &Fate| match fate {
             Fate::Open => true,

@@ -8,7 +8,7 @@ use engine::base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, Pro
 use engine::io::{BLOCK, IO_BYTES_MAX};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker};
-use engine::shard::{AppendError, Appended, CutError, FetchError, Marker, Shard, ShardSettings};
+use engine::shard::{AppendError, Appended, FetchError, Marker, Shard, ShardSettings, TruncateError};
 
 use super::consumer;
 use super::model::{Given, Model, What};
@@ -157,7 +157,7 @@ impl Run {
         for _ in 0..TRIES {
             match append(&shard) {
                 Ok(appended) => return Ok(Some(appended)),
-                Err(AppendError::NoRoom) => self.world.pass(TRY_AGAIN),
+                Err(AppendError::Backpressure) => self.world.pass(TRY_AGAIN),
                 Err(AppendError::Offline) => return Ok(None),
                 Err(error) => return Err(format!("an append failed: {error}")),
             }
@@ -270,12 +270,12 @@ impl Run {
             Some(Ok(fetched)) => fetched,
             // Retention was faster.
             Some(Err(FetchError::OutOfRange(now))) if now.log_start.0 > from => return Ok(now.log_start.0),
-            Some(Err(error @ (FetchError::Fenced(_) | FetchError::Disk(_))))
+            Some(Err(error @ (FetchError::Quarantined(_) | FetchError::Disk(_))))
                 if self.is_troubled || is_lasting(&self.world, &key, &error) =>
             {
                 self.world.note(&[12, from as u64], || format!("{key} refuses {from}: {error}"));
                 self.story.fenced += 1;
-                let behind = if let FetchError::Fenced(range) = error { range.end.0 } else { from };
+                let behind = if let FetchError::Quarantined(range) = error { range.end.0 } else { from };
                 return Ok(behind.max(from + 1));
             }
             Some(Err(error)) => return Err(format!("a read at {from} failed: {error}")),
@@ -306,7 +306,7 @@ impl Run {
         let epoch = hosted.hosted.leader_epoch;
         hosted.model.borrow_mut().cutting = Some(to);
         let model = hosted.model.clone();
-        let cut = self.world.run_until_cut(async move { shard.cut(key, Offset(to), epoch).await });
+        let cut = self.world.run_until_cut(async move { shard.truncate(key, Offset(to), epoch).await });
         self.world.note(&[13, to as u64], || format!("{key} is cut at {to}: {cut:?}"));
         match cut {
             None => {}
@@ -315,12 +315,12 @@ impl Run {
                 self.story.cuts += 1;
             }
             // Retention was faster, or compaction took what began there.
-            Some(Err(CutError::OutOfRange { .. } | CutError::NoBoundary(_))) => {
+            Some(Err(TruncateError::OutOfRange { .. } | TruncateError::NotBatchBoundary(_))) => {
                 model.borrow_mut().cutting = None
             }
-            Some(Err(CutError::Fenced(_))) if self.is_troubled => model.borrow_mut().cutting = None,
+            Some(Err(TruncateError::Quarantined(_))) if self.is_troubled => model.borrow_mut().cutting = None,
             // Only a start tells what became of it.
-            Some(Err(CutError::Offline | CutError::Disk(_))) if self.is_troubled => {
+            Some(Err(TruncateError::Offline | TruncateError::Disk(_))) if self.is_troubled => {
                 self.stop(End::Kill, false)?;
                 self.start(at_ppm)?;
             }
@@ -386,7 +386,7 @@ impl Run {
             journal_bytes,
             journal_bytes_first: journal_bytes,
             extent_bytes_min: 4 * BLOCK,
-            extent_bytes_min_used: BLOCK,
+            extent_bytes_min_reused: BLOCK,
             retention_check_interval_ms: 100,
             ..ShardSettings::default()
         };

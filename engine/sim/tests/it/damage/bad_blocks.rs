@@ -126,7 +126,7 @@ fn a_disk_on_which_everything_fails_is_left_alone() {
             for round in 0..10 {
                 for offset in 0..LOG {
                     let read = shard.read(key(), Offset(offset), MIB, true).await;
-                    assert!(matches!(read, Err(FetchError::Fenced(_))), "{round}: {offset} was read");
+                    assert!(matches!(read, Err(FetchError::Quarantined(_))), "{round}: {offset} was read");
                 }
                 run_for(&inner, &shard, 0).await;
             }
@@ -141,7 +141,7 @@ fn a_disk_on_which_everything_fails_is_left_alone() {
         shard.tick(inner.now());
         let found = pass_to(&shard, LOG, MIB).await;
         assert_eq!((found.read.len() as i64, found.fenced), (LOG, vec![]), "it can be read again");
-        assert_eq!(shard.damages(), []);
+        assert_eq!(shard.known_corruptions(), []);
     });
 }
 
@@ -169,6 +169,6 @@ fn times_are_found_around_a_bad_block() {
             shard.max_timestamp(key()).await.expect("an answer").expect("a record").offset,
             Offset(LOG - 1)
         );
-        assert_eq!(shard.stats().damaged_ranges, 1);
+        assert_eq!(shard.stats().corrupt_ranges, 1);
     });
 }

@@ -35,7 +35,7 @@ fn batches_from_a_later_segment_are_detected_as_corruption() {
         let shard = restart(&w).await;
         let read = async |from| shard.read(key(), Offset(from), MIB, true).await.map(|fetched| fetched.next);
         let result = read(0).await;
-        let Err(FetchError::Fenced(range)) = result else {
+        let Err(FetchError::Quarantined(range)) = result else {
             panic!("corruption was not detected: {result:?}")
         };
         assert_eq!((range.first, range.end, range.cause), (Offset(0), Offset(bases[1]), Cause::Misplaced));

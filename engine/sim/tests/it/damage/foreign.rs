@@ -38,7 +38,7 @@ fn a_fetch_that_walks_into_another_partitions_block_gives_nothing_of_it() {
             let (shard, _) = open(&w, POOL, &hosted, journals(1 << 20)).await;
             let read = shard.read(key(0), Offset(from), MIB, true).await.map(|fetched| fetched.bytes);
             assert!(
-                matches!(read, Err(FetchError::Fenced(range)) if range.first == Offset(3)),
+                matches!(read, Err(FetchError::Quarantined(range)) if range.first == Offset(3)),
                 "{from}: {read:?}"
             );
         });

@@ -48,7 +48,7 @@ fn a_length_that_no_batch_has_does_not_take_the_memory_of_all_readers() {
             let other =
                 inner.start(async move { others.read(key(), Offset(50), MIB, true).await.map(|f| f.bytes) });
             let read = shard.read(key(), Offset(2), MIB, true).await;
-            assert!(matches!(read, Err(FetchError::Fenced(range)) if range.first == Offset(2)));
+            assert!(matches!(read, Err(FetchError::Quarantined(range)) if range.first == Offset(2)));
             assert!(other.join().await.is_ok_and(|bytes| bytes > 0), "who reads elsewhere is served");
             for from in [1, 3] {
                 let read = shard.read(key(), Offset(from), MIB, true).await;
@@ -100,7 +100,7 @@ fn a_batch_of_most_of_the_readers_memory_is_read_and_so_is_a_larger_one() {
         for from in [0, 19, 21, 39] {
             assert!(shard.read(key(), Offset(from), MIB, true).await.is_ok_and(|f| f.bytes > 0), "{from}");
         }
-        assert_eq!(shard.damages(), [], "it is no damage");
+        assert_eq!(shard.known_corruptions(), [], "it is no damage");
     });
 }
 
@@ -129,7 +129,7 @@ fn what_is_appended_while_damage_is_judged_is_not_fenced() {
                             let last = joined(&fetched.slices);
                             from = batches(&last).last().expect("a batch").1 + 1;
                         }
-                        Err(FetchError::Fenced(range)) => return range,
+                        Err(FetchError::Quarantined(range)) => return range,
                         Err(error) => panic!("{error}"),
                     }
                 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use engine::io::BLOCK;
 use engine::record::BatchHeader;
-use engine::shard::{Load, Shard};
+use engine::shard::{LogLoader, Shard};
 use sim::{SimDisk, World};
 
 use crate::damage::log::{
@@ -27,7 +27,7 @@ async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
             clock.tick(w.now());
         }
     });
-    let (mut offsets, mut log) = (Vec::new(), Load::new(key()));
+    let (mut offsets, mut log) = (Vec::new(), LogLoader::new(key()));
     while let Some(bytes) = log.next(shard).await.expect("a partition") {
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
@@ -50,9 +50,9 @@ fn one_block_that_cannot_be_read_costs_the_records_in_it() {
         let took = inner.now().mono.since(begun);
         assert!(took > Duration::from_secs(20) && took < ASKED_FOR, "it was asked again: {took:?}");
         let stats = shard.stats();
-        assert_eq!(stats.load_ranges_passed_over, 1);
-        assert_eq!(offsets.len() as u64 + stats.load_offsets_passed_over, LOG as u64);
-        assert!((1..10).contains(&stats.load_offsets_passed_over), "{stats:?}");
+        assert_eq!(stats.load_ranges_skipped, 1);
+        assert_eq!(offsets.len() as u64 + stats.load_offsets_skipped, LOG as u64);
+        assert!((1..10).contains(&stats.load_offsets_skipped), "{stats:?}");
         let begins = {
             inner.faults(|f| f.bad_blocks.clear());
             batches(&bytes_of(&inner.disk(POOL), &file(0, ".log")).await)
@@ -76,7 +76,7 @@ fn what_can_be_read_again_after_a_while_is_loaded() {
         });
         let shard = open_sized(&inner, 4 << 20, 0).await;
         assert_eq!(load(&inner, &shard).await, (0..LOG).collect::<Vec<_>>());
-        assert_eq!(shard.stats().load_ranges_passed_over, 0);
+        assert_eq!(shard.stats().load_ranges_skipped, 0);
     });
 }
 
@@ -95,7 +95,7 @@ fn damage_is_passed_over_at_once() {
         let offsets = load(&inner, &shard).await;
         assert!(inner.now().mono.since(begun) < Duration::from_secs(1));
         assert!(!offsets.contains(&damaged.1) && offsets.len() as i64 >= RECORDS - 8);
-        assert_eq!(shard.stats().load_ranges_passed_over, 1);
+        assert_eq!(shard.stats().load_ranges_skipped, 1);
     });
 }
 
@@ -109,6 +109,6 @@ fn a_read_that_hangs_is_made_again() {
         let begun = inner.now().mono;
         assert_eq!(load(&inner, &shard).await, (0..RECORDS).collect::<Vec<_>>());
         assert!(inner.now().mono.since(begun) > Duration::from_secs(40), "a time-out, and a pause");
-        assert_eq!(shard.stats().load_ranges_passed_over, 0);
+        assert_eq!(shard.stats().load_ranges_skipped, 0);
     });
 }

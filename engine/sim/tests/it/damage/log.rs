@@ -122,7 +122,7 @@ pub(crate) async fn pass_to(shard: &Shard<SimDisk>, end: i64, max_bytes: usize) 
                     rest = more;
                 }
             }
-            Err(FetchError::Fenced(range)) => {
+            Err(FetchError::Quarantined(range)) => {
                 assert!(range.first.0 <= from && from < range.end.0, "{range:?} at {from}");
                 pass.fenced.push((range.first.0, range.end.0, range.cause));
                 from = range.end.0;

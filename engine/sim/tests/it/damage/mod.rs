@@ -13,7 +13,7 @@ use engine::base::{LeaderEpoch, Offset, WallMs};
 use engine::io::{Disk, DiskOp};
 use engine::log::{Cause, DamagedRange};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{DamagedPart, FetchError};
+use engine::shard::{FetchError, KnownCorruption};
 use log::{
     MIB, POOL, Pass, RECORDS, bases, batches, bytes_of, closed, closed_sized, file, key, open, open_sized,
     open_with, pass, produce, put, run_for,
@@ -113,7 +113,7 @@ fn a_missing_or_short_file_is_damage_of_its_own_records_only() {
         let shard = open(&inner).await;
         let found = pass(&shard, MIB).await;
         assert_eq!(found.fenced, [(bases[1], bases[2], Cause::Missing)]);
-        assert_eq!(shard.stats().damaged_ranges, 1);
+        assert_eq!(shard.stats().corrupt_ranges, 1);
     });
 }
 
@@ -152,7 +152,7 @@ fn an_index_that_lies_or_is_gone_costs_no_record() {
                 let time = shard.time_at(key(), Offset(from)).await.expect("readable");
                 assert_eq!(time, Some(1_000 + from), "{end} {kind}");
             }
-            assert_eq!(shard.stats().damaged_ranges, 0);
+            assert_eq!(shard.stats().corrupt_ranges, 0);
         });
     }
 }
@@ -218,7 +218,7 @@ fn the_largest_time_behind_the_log_start_is_one_that_holds() {
         let found = shard.max_timestamp(key()).await.expect("an answer").expect("a record");
         assert_eq!(found.offset, Offset(RECORDS - 1));
         let fetched = shard.read(key(), Offset(damaged), MIB, true).await;
-        assert!(matches!(fetched, Err(FetchError::Fenced(_))));
+        assert!(matches!(fetched, Err(FetchError::Quarantined(_))));
     });
 }
 
@@ -233,7 +233,7 @@ fn the_list_outlives_a_clean_stop_and_goes_with_its_segment() {
         put(&disk, &name, &bytes).await;
         let shard = open(&inner).await;
         pass(&shard, MIB).await;
-        let listed = shard.damages();
+        let listed = shard.known_corruptions();
         assert_eq!(listed.len(), 1, "{listed:?}");
         shard.close(inner.now()).await.expect("closed");
         listed
@@ -241,13 +241,13 @@ fn the_list_outlives_a_clean_stop_and_goes_with_its_segment() {
     world.kill();
     world.run(|inner| async move {
         let shard = open(&inner).await;
-        assert_eq!(shard.damages(), listed);
-        let [DamagedPart::Range(_, DamagedRange { end, .. })] = listed[..] else { panic!("{listed:?}") };
+        assert_eq!(shard.known_corruptions(), listed);
+        let [KnownCorruption::Range(_, DamagedRange { end, .. })] = listed[..] else { panic!("{listed:?}") };
         let wants = [engine::shard::DeleteRecords { key: key(), before: Some(Offset(RECORDS - 1)) }];
         shard.delete_records(&wants).await.pop().expect("an answer").expect("deleted");
-        shard.housekeep(inner.now()).await;
+        shard.apply_retention(inner.now()).await;
         assert!(shard.bounds(key()).expect("hosted").log_start > end);
-        assert_eq!(shard.damages(), []);
+        assert_eq!(shard.known_corruptions(), []);
     });
 }
 
@@ -277,17 +277,17 @@ fn what_the_disk_cannot_read_is_an_error_until_it_can() {
         let shard = open(&inner).await;
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Read]));
         let refused = shard.read(key(), Offset(40), MIB, true).await;
-        let Err(FetchError::Fenced(range)) = refused else { panic!("it was read") };
+        let Err(FetchError::Quarantined(range)) = refused else { panic!("it was read") };
         assert_eq!(range.cause, Cause::Unreadable);
         assert!(shard.bounds(key()).is_ok() && !shard.is_offline());
         inner.faults(|f| f.eio_ppm = 0);
         let later = |ms| engine::base::Now { wall: WallMs(inner.now().wall.0 + ms), ..inner.now() };
         shard.tick(later(1_000));
-        assert!(matches!(shard.read(key(), Offset(40), MIB, true).await, Err(FetchError::Fenced(_))));
+        assert!(matches!(shard.read(key(), Offset(40), MIB, true).await, Err(FetchError::Quarantined(_))));
         shard.tick(later(60_000));
         let found = pass(&shard, MIB).await;
         assert_eq!((found.read.len() as i64, found.fenced.len()), (RECORDS, 0));
-        assert_eq!(shard.damages(), []);
+        assert_eq!(shard.known_corruptions(), []);
     });
 }
 
@@ -304,14 +304,14 @@ fn the_scrub_finds_damage_before_a_reader_does_and_sees_when_it_is_put_right() {
         let shard = open_with(&inner, 1 << 20).await;
         run_for(&inner, &shard, 5).await;
         let report = shard.scrub_report();
-        assert_eq!((report.pass, report.damaged, report.under_way), (1, 1, false), "{report:?}");
+        assert_eq!((report.pass, report.corrupt_ranges, report.in_progress), (1, 1, false), "{report:?}");
         assert!(report.checked > report.total / 2 && report.ended.0 > 0, "{report:?}");
-        assert_eq!(shard.damages().len(), 1);
+        assert_eq!(shard.known_corruptions().len(), 1);
         assert_eq!(pass(&shard, MIB).await.fenced.len(), 1);
         put(&disk, &name, &sound).await;
         run_for(&inner, &shard, 60).await;
         assert_eq!(shard.scrub_report().pass, 2);
-        assert_eq!(shard.damages(), []);
+        assert_eq!(shard.known_corruptions(), []);
         assert_eq!(pass(&shard, MIB).await.fenced, []);
     });
 }
@@ -333,9 +333,11 @@ fn a_flaw_far_into_a_segment_is_confirmed_without_reading_all_before_it_again() 
         run_for(&inner, &shard, 10).await;
         let read = inner.counters().segment_bytes_read - before;
         let report = shard.scrub_report();
-        assert_eq!((report.pass, report.under_way, report.damaged), (1, false, 1), "{report:?}");
+        assert_eq!((report.pass, report.in_progress, report.corrupt_ranges), (1, false, 1), "{report:?}");
         assert!(read >= report.total - 8192 && read < report.total + 400_000, "{read} of {}", report.total);
-        let [DamagedPart::Range(_, range)] = shard.damages()[..] else { panic!("{:?}", shard.damages()) };
+        let [KnownCorruption::Range(_, range)] = shard.known_corruptions()[..] else {
+            panic!("{:?}", shard.known_corruptions())
+        };
         assert_eq!((range.first, range.end), (Offset(offset), Offset(offset + 1)));
     });
 }
@@ -355,10 +357,10 @@ fn the_scrub_keeps_its_rate_and_goes_on_where_it_stood() {
         world.kill();
         assert_eq!(report.pass, 1, "life {life}: {report:?}");
         assert!(report.checked <= checked + 2 * rate + 130_000, "life {life}: {report:?} after {checked}");
-        assert!(report.checked > checked || !report.under_way, "life {life}: {report:?} after {checked}");
+        assert!(report.checked > checked || !report.in_progress, "life {life}: {report:?} after {checked}");
         checked = report.checked;
-        if !report.under_way {
-            assert_eq!((report.checked, report.damaged), (report.total, 0), "every byte once");
+        if !report.in_progress {
+            assert_eq!((report.checked, report.corrupt_ranges), (report.total, 0), "every byte once");
             return;
         }
     }

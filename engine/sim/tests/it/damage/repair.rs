@@ -4,7 +4,7 @@ use engine::base::Offset;
 use engine::io::{Disk, DiskOp};
 use engine::log::DamagedRange;
 use engine::record::BatchHeader;
-use engine::shard::{DamagedPart, FetchError, RepairError, Shard};
+use engine::shard::{FetchError, KnownCorruption, RepairError, Shard};
 use sim::faults::{CutAt, Side};
 use sim::joined;
 use sim::{SimDisk, World};
@@ -22,10 +22,10 @@ fn closed() -> World {
 
 fn ranges(shard: &Shard<SimDisk>) -> Vec<DamagedRange> {
     let range = |part| match part {
-        DamagedPart::Range(_, range) => Some(range),
-        DamagedPart::Journal(..) => None,
+        KnownCorruption::Range(_, range) => Some(range),
+        KnownCorruption::Journal(..) => None,
     };
-    shard.damages().into_iter().filter_map(range).collect()
+    shard.known_corruptions().into_iter().filter_map(range).collect()
 }
 
 /// The same log on another machine, sound. It has a clock and a disk of its own, and answers at once.
@@ -113,7 +113,7 @@ fn what_is_damaged_comes_back_from_a_second_copy_byte_for_byte() {
             let found = pass_to(&shard, LOG, MIB).await;
             assert!(found.fenced.len() >= 5 && found.read.len() < 160, "{found:?}");
             copy.repair(&shard, max_bytes).await.expect("put back");
-            assert_eq!(shard.damages(), []);
+            assert_eq!(shard.known_corruptions(), []);
             assert_eq!(pass_to(&shard, LOG, MIB).await, everything(), "pieces of {max_bytes}");
             produce(&inner, &shard, LOG).await;
             shard.close(inner.now()).await.expect("closed");
@@ -158,7 +158,7 @@ fn a_stop_at_any_step_of_a_repair_leaves_what_can_be_repaired() {
                 pass_to(&shard, LOG, MIB).await;
                 other.repair(&shard, MIB).await.expect("put back");
                 assert_eq!(pass_to(&shard, LOG, MIB).await, everything(), "step {step} {side:?}");
-                assert_eq!(shard.damages(), []);
+                assert_eq!(shard.known_corruptions(), []);
             });
         }
     }
@@ -189,7 +189,7 @@ fn nothing_but_what_was_there_is_put_back() {
         let refused = shard.repair(key(), &copy.fetch(readable, 1)).await;
         assert_eq!(
             refused,
-            Err(RepairError::NotDamaged(readable.first)),
+            Err(RepairError::NotCorrupt(readable.first)),
             "what can be read is never written over"
         );
         assert_eq!(ranges(&shard), before);
@@ -219,7 +219,7 @@ fn a_bad_block_is_written_anew_and_can_be_read_again() {
         assert_eq!(pass_to(&shard, LOG, MIB).await.fenced.len(), 2);
         assert!(matches!(
             shard.read(key(), ranges(&shard)[0].first, 1, true).await,
-            Err(FetchError::Fenced(_))
+            Err(FetchError::Quarantined(_))
         ));
         copy.repair(&shard, MIB).await.expect("put back");
         assert_eq!(pass_to(&shard, LOG, MIB).await, everything());

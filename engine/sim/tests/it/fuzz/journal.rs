@@ -5,7 +5,7 @@ use std::hint::black_box;
 use bolero::check;
 use engine::base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
 use engine::journal::{
-    BatchPlace, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, FileHeader, FrameBuilder,
+    BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, FileHeader, FrameBuilder,
     FrameHeader, FrameView, file_number,
 };
 use engine::record::BatchHeader;
@@ -17,7 +17,7 @@ const SEQUENCE: u64 = 17;
 
 /// Frames of one batch, of many, and with an entry that has none.
 fn frames() -> Vec<Vec<u8>> {
-    let place = |i: i64, records: i32| BatchPlace {
+    let place = |i: i64, records: i32| BatchPlacement {
         key: PartitionKey { topic: TopicId(uuid::Uuid::from_u128(5)), index: 3 },
         generation: 2,
         leader_epoch: LeaderEpoch(4),

@@ -4,7 +4,7 @@ use bolero::check;
 use engine::base::VoterId;
 use engine::metadata::storage::encode_snapshot;
 use engine::metadata::{EncodedEntry, Image, Position, encode_records};
-use engine::quorum::{Body, Election, Message};
+use engine::quorum::{ElectionKind, RaftMessage, RaftMessageBody};
 
 use crate::fuzz::{BRIEF, Input, metadata};
 
@@ -20,25 +20,25 @@ fn quorum_messages() {
         records: encode_records(&records),
     });
     let bodies = [
-        Body::Append { before: position(7), committed: 6, entries: entries.collect() },
-        Body::Appended { through: 9 },
-        Body::Parted { before: 9, hint: position(5) },
-        Body::Heartbeat { committed: 9 },
-        Body::HeartbeatAnswer,
-        Body::VoteRequest { election: Election::Transfer, last: position(9) },
-        Body::Vote { election: Election::Pre, is_granted: true },
-        Body::Snapshot { position: position(7), image: encode_snapshot(&image).into() },
-        Body::TimeoutNow,
+        RaftMessageBody::Append { before: position(7), committed: 6, entries: entries.collect() },
+        RaftMessageBody::AppendAccepted { through: 9 },
+        RaftMessageBody::AppendRejected { before: 9, hint: position(5) },
+        RaftMessageBody::Heartbeat { committed: 9 },
+        RaftMessageBody::HeartbeatResponse,
+        RaftMessageBody::VoteRequest { election: ElectionKind::Transfer, last: position(9) },
+        RaftMessageBody::Vote { election: ElectionKind::PreVote, is_granted: true },
+        RaftMessageBody::Snapshot { position: position(7), image: encode_snapshot(&image).into() },
+        RaftMessageBody::TimeoutNow,
     ];
     let sound: Vec<Vec<u8>> =
-        bodies.map(|body| Message { from: VoterId(1), to: VoterId(2), term: 3, body }.encode()).into();
+        bodies.map(|body| RaftMessage { from: VoterId(1), to: VoterId(2), term: 3, body }.encode()).into();
     for bytes in &sound {
-        Message::decode(bytes).expect("what we write, we read");
+        RaftMessage::decode(bytes).expect("what we write, we read");
     }
     check!().with_iterations(BRIEF).with_type::<Input>().for_each(|input| {
         let bytes = input.bytes(&sound, |_| {});
-        if let Ok(message) = Message::decode(&bytes) {
-            assert_eq!(Message::decode(&message.encode()), Ok(message));
+        if let Ok(message) = RaftMessage::decode(&bytes) {
+            assert_eq!(RaftMessage::decode(&message.encode()), Ok(message));
         }
     });
 }

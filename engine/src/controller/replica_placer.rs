@@ -1,0 +1,164 @@
+//! Capacity checks and replica placement for new partitions, shared by CreateTopics and CreatePartitions.
+//!
+//! - The first replica goes to the live broker that is the preferred leader of the fewest partitions.
+//! - Each further replica goes to the rack with the fewest replicas of the partition, and there to the live broker with
+//!   the fewest replicas overall.
+//! - All replicas use the same core number, modulo each broker's core count. The number chosen is the one on which
+//!   those brokers have the fewest replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    ControllerContext, ControllerError, ControllerErrorKind, PARTITIONS_PER_CORE_MAX,
+    PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, is_cordoned,
+};
+use crate::base::{CoreId, NodeId};
+use crate::metadata::PartitionState;
+
+/// The load and placement constraints of a live broker.
+struct BrokerLoad {
+    /// The number of partitions for which the broker is the preferred leader.
+    preferred_leaders: usize,
+    /// The number of replicas on each of the broker's cores.
+    cores: Vec<usize>,
+    rack: Option<String>,
+    /// Whether the broker receives replicas only through manual assignment.
+    is_cordoned: bool,
+}
+
+impl BrokerLoad {
+    fn replicas(&self) -> usize {
+        self.cores.iter().sum()
+    }
+}
+
+/// Places the new partitions of one request and tracks the remaining capacity.
+pub(super) struct ReplicaPlacer {
+    live: BTreeMap<NodeId, BrokerLoad>,
+    replicas_max: usize,
+    added: usize,
+}
+
+impl ReplicaPlacer {
+    pub(super) fn new(cx: ControllerContext<'_>) -> ReplicaPlacer {
+        let cores_of = |node| match cx.image.session(node) {
+            Some(session) if node != cx.node() => session.cores,
+            _ => cx.cores,
+        };
+        let load = |node| {
+            let rack = cx.image.broker(node).and_then(|broker| broker.rack.clone());
+            let is_cordoned = is_cordoned(cx.image, node);
+            (
+                node,
+                BrokerLoad { preferred_leaders: 0, cores: vec![0; cores_of(node).into()], rack, is_cordoned },
+            )
+        };
+        let mut live: BTreeMap<NodeId, BrokerLoad> = cx.live_brokers().into_iter().map(load).collect();
+        for (node, share) in cx.image.shares() {
+            let Some(load) = live.get_mut(&node) else { continue };
+            load.preferred_leaders = share.prefers;
+            let cores = load.cores.len();
+            share.replicas.iter().for_each(|(core, count)| load.cores[usize::from(core.0) % cores] += count);
+        }
+        ReplicaPlacer { live, replicas_max: cx.replicas_max(), added: 0 }
+    }
+
+    /// Checks that a topic with `old` partitions can get `new` more, with `replicas` replicas each. Enough brokers must
+    /// be live now, because missing replicas are not added automatically later.
+    pub(super) fn check(&self, old: usize, new: usize, replicas: usize) -> Result<(), ControllerError> {
+        if replicas > self.replicas_max {
+            let available = self.replicas_max;
+            let message = format!(
+                "replication factor {replicas} exceeds the number of available brokers ({available})"
+            );
+            return Err(ControllerError::new(ControllerErrorKind::InvalidReplicationFactor, message));
+        }
+        let partitions = old + new;
+        if partitions > PARTITIONS_PER_TOPIC_MAX {
+            let message =
+                format!("{partitions} partitions exceed the limit of {PARTITIONS_PER_TOPIC_MAX} per topic");
+            return Err(ControllerError::new(ControllerErrorKind::InvalidPartitions, message));
+        }
+        if self.added + new > PARTITIONS_PER_REQUEST_MAX {
+            let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
+        }
+        let cores: usize = self.live.values().map(|load| load.cores.len()).sum();
+        let capacity = cores * PARTITIONS_PER_CORE_MAX;
+        let total = self.live.values().map(BrokerLoad::replicas).sum::<usize>() + new * replicas;
+        if total > capacity {
+            let message =
+                format!("{total} replicas would exceed the cluster's limit of {capacity} for {cores} cores");
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
+        }
+        Ok(())
+    }
+
+    /// Checks that a manual assignment lists distinct live brokers, and as many as the topic's replication `factor`.
+    pub(super) fn check_replicas(
+        &self,
+        index: usize,
+        nodes: &[NodeId],
+        factor: usize,
+    ) -> Result<(), ControllerError> {
+        if nodes.len() != factor {
+            let message = format!(
+                "partition {index} is assigned {} replica(s), but other partitions have {factor}",
+                nodes.len()
+            );
+            return Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
+        }
+        let distinct: BTreeSet<&NodeId> = nodes.iter().collect();
+        let are_live = nodes.iter().all(|node| self.live.contains_key(node));
+        if are_live && distinct.len() == nodes.len() && !nodes.is_empty() {
+            return Ok(());
+        }
+        let numbers = |nodes: &mut dyn Iterator<Item = &NodeId>| nodes.map(|n| n.0).collect::<Vec<i32>>();
+        let (assigned, live) = (numbers(&mut nodes.iter()), numbers(&mut self.live.keys()));
+        let message = format!(
+            "invalid assignment {assigned:?} for partition {index}: choose 1 to {} distinct brokers \
+             from the live brokers {live:?}",
+            self.live.len()
+        );
+        Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message))
+    }
+
+    /// Places a new partition with `replicas` replicas on the least loaded brokers.
+    pub(super) fn place(&mut self, replicas: usize) -> PartitionState {
+        let free = self.live.iter().filter(|(_, load)| !load.is_cordoned);
+        let mut remaining: Vec<(NodeId, &BrokerLoad)> = free.map(|(node, load)| (*node, load)).collect();
+        let leads = |(_, load): &(NodeId, &BrokerLoad)| (load.preferred_leaders, load.replicas());
+        let first =
+            (0..remaining.len()).min_by_key(|&at| leads(&remaining[at])).expect("enough brokers are live");
+        let mut chosen = vec![remaining.remove(first)];
+        while chosen.len() < replicas {
+            let in_rack =
+                |load: &BrokerLoad| chosen.iter().filter(|(_, other)| other.rack == load.rack).count();
+            let rank = |(_, load): &(NodeId, &BrokerLoad)| (in_rack(load), load.replicas());
+            let next =
+                (0..remaining.len()).min_by_key(|&at| rank(&remaining[at])).expect("enough brokers are live");
+            chosen.push(remaining.remove(next));
+        }
+        let nodes = chosen.into_iter().map(|(node, _)| node).collect();
+        self.place_on(nodes)
+    }
+
+    /// Places a new partition on the given brokers and chooses its core. The first broker becomes the leader.
+    pub(super) fn place_on(&mut self, replicas: Vec<NodeId>) -> PartitionState {
+        let replicas_on = |core: usize| -> usize {
+            let on = replicas.iter().filter_map(|node| self.live.get(node));
+            on.map(|load| load.cores[core % load.cores.len()]).sum()
+        };
+        let cores = replicas.iter().filter_map(|node| self.live.get(node)).map(|load| load.cores.len()).max();
+        let core =
+            (0..cores.unwrap_or(1)).min_by_key(|&core| replicas_on(core)).expect("a broker has a core");
+        for (slot, node) in replicas.iter().enumerate() {
+            let Some(load) = self.live.get_mut(node) else { continue };
+            load.preferred_leaders += usize::from(slot == 0);
+            let cores = load.cores.len();
+            load.cores[core % cores] += 1;
+        }
+        self.added += 1;
+        PartitionState::new(replicas, CoreId(core as u16))
+    }
+}

@@ -1,0 +1,188 @@
+//! Inter-broker messages. They go from core 0 to core 0 unless noted otherwise. `rpc_codec` implements this format:
+//!
+//! | u8 kind | message | fields |
+//! |---|---|---|
+//! | 1 | `Quorum` | a Raft [message](crate::quorum::Message) |
+//! | 2 | `Propose` | u64 request id · u64 index, u64 term of the base entry · records, as in a log entry |
+//! | 3 | `ProposeResponse` | u64 request id · u8 result · u64 index |
+//! | 4, 5 | `Replicate`, `ReplicateResponse` | see [`crate::replica`]; between any cores |
+//! | 6 | `DiskProblem` | u8: 0 failed, 1 slow |
+//! | 7, 8 | `Repair`, `RepairResponse` | see [`crate::replica`]; between any cores |
+//! | 9 | `AnnounceAddress` | string host, u16 port |
+//! | 10 | `FetchMetadata` | u64 request id · u64 index, u64 term of the sender's last committed entry |
+//! | 11 | `FetchMetadataResponse` | u64 request id · i32 active controller or −1 · list of i32 voters · u8 tag · if 0: list of {u64 index, u64 term, u32 length, records} · if 1: snapshot bytes |
+//! | 12 | `Candidacy` | u8 may vote · u64 index of the sender's metadata |
+//! | 13 | `DescribeQuorum` | u64 request id |
+//! | 14 | `DescribeQuorumResponse` | u64 request id · u64 term, u64 committed index · list of {i32 node, uuid directory, u64 end} voters · list of {i32 node, u64 end} observers |
+//! | 15 | `QueryLogs` | u64 request id · list of {topic uuid, i32 partition} |
+//! | 16 | `LogEnds` | u64 request id · list of {topic uuid, i32 partition, i32 epoch of the last record, i64 log end} |
+//! | 17 | `VerifyTxn` | u64 request id · string transactional id · u64 producer id, u16 epoch · u8: 0 verify, 1 add · list of {string topic, i32 partition} |
+//! | 18 | `VerifyTxnResponse` | u64 request id · i32 coordinator epoch or −1 · list of i16 error codes, one per partition |
+//! | 19 | `WriteMarkers` | u64 request id · u64 producer id, u16 epoch, i32 coordinator epoch, u8 is committed, u8 transaction.version · list of {topic uuid, i32 partition} |
+//! | 20 | `WriteMarkersResponse` | u64 request id · list of {topic uuid, i32 partition, i16 error code} |
+//! | 21 | `Audit` | list of {i64 Unix time in ms, u32 length, JSON} |
+//! | 24 | `LogReports` | u64 request id · [reports](super::log_report); replaces 16 from protocol version 4 |
+//! | 25 | `Progress` | i32 broker, uuid incarnation, u64 index of its durable metadata; from protocol version 4 |
+//! | 26 | `Diverged` | u64 index of the receiver's last committed entry; from protocol version 4 |
+//! | 32 | `DiskFull` | none; from protocol version 4 |
+//! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores, from protocol version 4 |
+//!
+//! Proposal results: 1 committed, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
+
+use wire::ErrorCode;
+
+use super::log_report::LogReports;
+use crate::base::{NodeId, PartitionKey};
+use crate::controller::EpochAndLogEnd;
+use crate::io::Address;
+use crate::metadata::{MetadataProgress, MetadataRecord, Position, ReplicaKey};
+use crate::quorum::{CommittedMetadata, RaftMessage};
+use crate::replica::{
+    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
+};
+use crate::security::AuditEvent;
+use crate::shard::Marker;
+use crate::txn::ProducerIdAndEpoch;
+
+/// The active controller's response to a proposal from another broker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProposalResult {
+    /// The proposal was committed at this index.
+    Committed(u64),
+    /// The proposal was based on stale metadata. The log ends at this index.
+    Stale(u64),
+    /// The receiver is not the active controller.
+    NotLeader,
+    /// The outcome is unknown, and the proposal may still be committed.
+    InDoubt,
+    /// The controller failed to append the proposal, and has logged the cause.
+    Refused,
+}
+
+/// A decoded inter-broker message.
+#[derive(Clone, PartialEq, Debug)]
+#[expect(missing_docs, reason = "the fields are in the table of the module")]
+pub enum RpcMessage {
+    /// A Raft message between voters.
+    Quorum(RaftMessage),
+    /// Proposes records that may only be committed directly after `base`, the position they were decided on.
+    Propose { request_id: u64, base: Position, records: Vec<MetadataRecord> },
+    /// The result of a `Propose`.
+    ProposeResponse { request_id: u64, verdict: ProposalResult },
+    /// A replication request from a leader to a follower.
+    Replicate(ReplicateRequest),
+    /// The follower's response to a `Replicate`.
+    ReplicateResponse(ReplicateResponse),
+    /// Reports that the sender's disk has failed or is slow.
+    DiskProblem { is_slow: bool },
+    /// The sender refuses producers for lack of disk space.
+    DiskFull,
+    /// Requests records that the sender can no longer read from its own replica.
+    Repair(RepairRequest),
+    /// Some or all of the records requested by a `Repair`.
+    RepairResponse(RepairResponse),
+    /// A corrupt replica asks whether the receiver's is intact.
+    VerifyLog(VerifyLogRequest),
+    /// The response to a `VerifyLog`.
+    LogVerified(VerifyLogResponse),
+    /// Announces the sender's inter-broker address.
+    AnnounceAddress(Address),
+    /// Requests the metadata committed after position `after`.
+    FetchMetadata { request_id: u64, after: Position },
+    /// The committed metadata, with the active controller and voters known to the sender.
+    FetchMetadataResponse {
+        request_id: u64,
+        leader: Option<NodeId>,
+        voters: Vec<NodeId>,
+        committed: CommittedMetadata,
+    },
+    /// Periodically reports to the active controller whether the sender may become a voter. Releases that do not
+    /// support voter changes never send it.
+    Candidacy { may_vote: bool, end: u64 },
+    /// The sender's durable metadata, or the receiver's as it last reported it.
+    Progress(MetadataProgress),
+    /// The active controller's response to a `FetchMetadata` whose position contradicts its log.
+    Diverged { index: u64 },
+    /// Asks the active controller for the state of the quorum.
+    DescribeQuorum { request_id: u64 },
+    /// The response to a `DescribeQuorum`.
+    DescribeQuorumResponse { request_id: u64, quorum: QuorumDescription },
+    /// Requests the state of the receiver's replicas of these partitions, before a leader election.
+    QueryLogs { request_id: u64, keys: Vec<PartitionKey> },
+    /// The response to a `QueryLogs` before protocol version 4. It covers only writable replicas.
+    LogEnds { request_id: u64, log_ends: PartitionLogEnds },
+    /// The response to a `QueryLogs` from protocol version 4, which includes high watermarks.
+    LogReports { request_id: u64, reports: LogReports },
+    /// Asks a transaction coordinator to verify or add partitions of a transaction.
+    VerifyTxn { request_id: u64, request: VerifyTxnRequest },
+    /// The result of a `VerifyTxn` for each partition.
+    VerifyTxnResponse { request_id: u64, response: VerifyTxnResponse },
+    /// Asks the leader of these partitions to write a transaction marker.
+    WriteMarkers { request_id: u64, marker: Marker, keys: Vec<PartitionKey> },
+    /// The result of a `WriteMarkers` for each partition.
+    WriteMarkersResponse { request_id: u64, results: MarkerResults },
+    /// Forwards audit events to the leader of the audit topic.
+    Audit(Vec<AuditEvent>),
+}
+
+/// A request to verify that partitions belong to a producer's transaction, or to add them to it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VerifyTxnRequest {
+    /// The transactional id.
+    pub(crate) transactional_id: String,
+    /// The producer id and epoch.
+    pub(crate) producer: ProducerIdAndEpoch,
+    /// Whether to add the partitions. If `false`, they must already belong to the transaction.
+    pub(crate) adds: bool,
+    /// Topics and partitions.
+    pub(crate) partitions: Vec<(String, i32)>,
+}
+
+/// The coordinator's response to a [`VerifyTxnRequest`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VerifyTxnResponse {
+    /// The coordinator's leader epoch, or −1 if no coordinator was reached.
+    pub(crate) coordinator_epoch: i32,
+    /// The error code for each partition, in request order.
+    pub(crate) codes: Vec<ErrorCode>,
+}
+
+impl VerifyTxnResponse {
+    /// A response that rejects all `count` partitions with the same error.
+    pub(crate) fn refused(code: ErrorCode, count: usize) -> VerifyTxnResponse {
+        VerifyTxnResponse { coordinator_epoch: -1, codes: vec![code; count] }
+    }
+}
+
+/// The result of writing a transaction marker to each partition.
+pub(crate) type MarkerResults = Vec<(PartitionKey, ErrorCode)>;
+
+/// The state of the metadata quorum, as seen by the active controller.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QuorumDescription {
+    /// The current Raft term.
+    pub(crate) term: u64,
+    /// The index of the last entry that is committed.
+    pub(crate) committed: u64,
+    /// Each voter, with the index of its last entry.
+    pub(crate) voters: Vec<(ReplicaKey, u64)>,
+    /// Each observer, with the index of its last entry.
+    pub(crate) observers: Vec<(NodeId, u64)>,
+}
+
+/// The last leader epoch and log end offset of each replica.
+pub(crate) type PartitionLogEnds = Vec<(PartitionKey, EpochAndLogEnd)>;
+
+pub(super) const REPLICATE: u8 = 4;
+
+/// Enough buffer capacity for a message about one partition, excluding its batches.
+pub(super) const INITIAL_CAPACITY: usize = 128;
+
+impl RpcMessage {
+    /// Starts encoding a [`RpcMessage::Replicate`], for a caller that sends the batches from separate buffers.
+    pub(crate) fn begin_replicate() -> Vec<u8> {
+        let mut out = Vec::with_capacity(INITIAL_CAPACITY);
+        out.push(REPLICATE);
+        out
+    }
+}

@@ -1,0 +1,232 @@
+//! Cross-core messages, their outgoing queues and the responses that are pending.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use slab::Slab;
+
+use crate::base::{CoreId, PartitionKey, Signal, Verification};
+use crate::node::limits::CROSS_CORE_BYTES_MAX;
+use crate::node::purgatory::produce::{AckErrors, Acks, AppendSink};
+use crate::shard::{AppendError, Appended};
+
+/// A batch to be appended on another core.
+#[derive(Debug)]
+pub struct CrossCoreAppend {
+    /// The id of the produce request on the sending core.
+    pub op: usize,
+    /// The index of this batch within the request.
+    pub part: u32,
+    /// The acknowledgement level that the producer requested.
+    pub acks: Acks,
+    /// The partition.
+    pub key: PartitionKey,
+    /// One complete, validated record batch.
+    pub batch: Bytes,
+    /// Proof that the partition belongs to the producer's transaction, for a transactional batch.
+    pub verification: Option<Verification>,
+}
+
+/// A closure that is sent to another core and runs there.
+pub(crate) type CoreTask<C> = Box<dyn FnOnce(&Rc<C>) + Send>;
+
+/// A message from one core to another.
+pub enum CoreMessage<C> {
+    /// Asks the receiver to append a batch.
+    Append(CrossCoreAppend),
+    /// Returns this many bytes to the sender's in-flight budget, because the batches are appended. Their
+    /// acknowledgements follow separately.
+    Credit(usize),
+    /// The final result of an append: the batch can be acknowledged, or was rejected.
+    Appended {
+        /// The id of the produce request.
+        op: usize,
+        /// The index of the batch within the request.
+        part: u32,
+        /// The size of the batch, or 0 if a [`CoreMessage::Credit`] has already covered it.
+        bytes: usize,
+        /// The offsets of the batch, or the error.
+        result: Result<Appended, AppendError>,
+        /// The replication guarantee that the partition failed to meet, if any.
+        lacks: AckErrors,
+    },
+    /// Releases the buffers of the loan with this id.
+    Release(usize),
+    /// Runs a closure on the receiving core.
+    Run(CoreTask<C>),
+    /// The result of the call with this id.
+    Return(usize, Box<dyn Any + Send>),
+}
+
+/// One core's outgoing cross-core messages and pending responses.
+pub struct Mailbox<C> {
+    id: CoreId,
+    pub(super) peers: Vec<CoreChannel<C>>,
+    sinks: RefCell<Slab<(Rc<dyn AppendSink>, u32)>>,
+    pub(super) calls: RefCell<Slab<Rc<PendingCall>>>,
+}
+
+pub(super) struct CoreChannel<C> {
+    queue: RefCell<Vec<CoreMessage<C>>>,
+    filled: Signal,
+    /// The bytes of batches and counted tasks that the other core has not acknowledged.
+    in_flight_bytes: Cell<usize>,
+    credited: Signal,
+    /// Appends from the other core that wait for journal capacity on this one, in order.
+    pub(super) blocked_appends: RefCell<VecDeque<CrossCoreAppend>>,
+    pub(super) append_blocked: Signal,
+}
+
+impl<C> Default for CoreChannel<C> {
+    fn default() -> Self {
+        CoreChannel {
+            queue: RefCell::default(),
+            filled: Signal::new(),
+            in_flight_bytes: Cell::new(0),
+            credited: Signal::new(),
+            blocked_appends: RefCell::default(),
+            append_blocked: Signal::new(),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct PendingCall {
+    pub(super) value: RefCell<Option<Box<dyn Any + Send>>>,
+    pub(super) returned: Signal,
+}
+
+impl<C> Mailbox<C> {
+    pub(crate) fn new(id: CoreId, cores: u16) -> Mailbox<C> {
+        Mailbox {
+            id,
+            peers: (0..cores).map(|_| CoreChannel::default()).collect(),
+            sinks: RefCell::new(Slab::new()),
+            calls: RefCell::new(Slab::new()),
+        }
+    }
+
+    /// Queues a message for another core. Queued messages are transferred together.
+    ///
+    /// # Panics
+    /// Panics if `to` is this core.
+    pub fn send(&self, to: CoreId, message: CoreMessage<C>) {
+        assert_ne!(to, self.id, "a core must not send a message to itself");
+        let peer = &self.peers[usize::from(to.0)];
+        if let CoreMessage::Append(append) = &message {
+            peer.in_flight_bytes.set(peer.in_flight_bytes.get() + append.batch.len());
+        }
+        peer.queue.borrow_mut().push(message);
+        peer.filled.notify();
+    }
+
+    /// Sends a task that is charged to the in-flight budget like a batch of `bytes`. The task must return them with a
+    /// [`CoreMessage::Credit`].
+    pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, task: CoreTask<C>) {
+        let peer = &self.peers[usize::from(to.0)];
+        peer.in_flight_bytes.set(peer.in_flight_bytes.get() + bytes);
+        self.send(to, CoreMessage::Run(task));
+    }
+
+    /// The number of queued messages for all cores.
+    #[must_use]
+    pub fn queued(&self) -> usize {
+        self.peers.iter().map(|peer| peer.queue.borrow().len()).sum()
+    }
+
+    /// Waits until messages are queued for a core, and takes all of them.
+    pub async fn outgoing(&self, to: CoreId) -> Vec<CoreMessage<C>> {
+        let peer = &self.peers[usize::from(to.0)];
+        loop {
+            let wait = peer.filled.wait();
+            let list = std::mem::take(&mut *peer.queue.borrow_mut());
+            if !list.is_empty() {
+                return list;
+            }
+            wait.await;
+        }
+    }
+
+    /// Waits until the in-flight budget for a core allows more batches. A core whose journal is full applies
+    /// backpressure by withholding its acknowledgements.
+    pub async fn until_space(&self, to: CoreId) {
+        let peer = &self.peers[usize::from(to.0)];
+        while peer.in_flight_bytes.get() >= CROSS_CORE_BYTES_MAX {
+            peer.credited.wait().await;
+        }
+    }
+
+    pub(super) fn credit(&self, by: CoreId, bytes: usize) {
+        let peer = &self.peers[usize::from(by.0)];
+        let before = peer.in_flight_bytes.get();
+        peer.in_flight_bytes
+            .set(before.checked_sub(bytes).expect("credit never exceeds the bytes in flight"));
+        if before >= CROSS_CORE_BYTES_MAX {
+            peer.credited.notify();
+        }
+    }
+
+    /// Registers a request that expects `parts` append results. Returns the id to use in its messages.
+    pub fn register_request(&self, sink: Rc<dyn AppendSink>, parts: u32) -> usize {
+        self.sinks.borrow_mut().insert((sink, parts))
+    }
+
+    pub(super) fn appended(
+        &self,
+        op: usize,
+        part: u32,
+        result: Result<Appended, AppendError>,
+        lacks: &AckErrors,
+    ) {
+        let mut sinks = self.sinks.borrow_mut();
+        let (sink, remaining) = sinks.get_mut(op).expect("the request is pending");
+        let sink = sink.clone();
+        *remaining -= 1;
+        if *remaining == 0 {
+            sinks.remove(op);
+        }
+        drop(sinks);
+        sink.appended(part, result, lacks);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    #[test]
+    fn batches_use_the_budget_until_acknowledged() {
+        let (mailbox, other) = (Mailbox::<()>::new(CoreId(0), 2), CoreId(1));
+        let batch = Bytes::from(vec![0; CROSS_CORE_BYTES_MAX]);
+        let (acks, key) = (Acks::Leader, PartitionKey::default());
+        mailbox.send(
+            other,
+            CoreMessage::Append(CrossCoreAppend { op: 0, part: 0, acks, key, batch, verification: None }),
+        );
+        let mut space = pin!(mailbox.until_space(other));
+        let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        assert_eq!(poll(), Poll::Pending);
+        // The batch was transferred, but is blocked on the other core.
+        mailbox.peers[1].queue.borrow_mut().clear();
+        assert_eq!(poll(), Poll::Pending);
+        mailbox.credit(other, CROSS_CORE_BYTES_MAX);
+        assert_eq!(poll(), Poll::Ready(()));
+    }
+
+    #[test]
+    fn counted_tasks_use_the_budget_until_credited() {
+        let (mailbox, other) = (Mailbox::<()>::new(CoreId(0), 2), CoreId(1));
+        (0..2).for_each(|_| mailbox.send_counted(other, CROSS_CORE_BYTES_MAX / 2, Box::new(|_| ())));
+        let mut space = pin!(mailbox.until_space(other));
+        let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        assert_eq!(poll(), Poll::Pending);
+        mailbox.credit(other, CROSS_CORE_BYTES_MAX / 2);
+        assert_eq!(poll(), Poll::Ready(()));
+    }
+}

@@ -1,0 +1,127 @@
+//! Accepts connections from other brokers, runs the handshake and moves each connection to the core that it requests.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::handshake::accept_handshake;
+use super::identity;
+use super::queues::PeerSetup;
+use crate::base::{CoreId, Signal};
+use crate::io::{Link, Network, Runtime};
+use crate::node::core::Core;
+use crate::node::mailbox::message::CoreMessage;
+use crate::peer::{ConnectingBroker, InboundHandshake};
+
+/// The time limit for the handshake on an accepted connection.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The most concurrent handshakes per core. Further connections wait in the listen backlog.
+const HANDSHAKES_MAX: usize = 64;
+
+/// The most incoming inter-broker connections per core.
+const INCOMING_MAX: usize = 1024;
+
+/// Counts the handshakes in progress.
+#[derive(Default)]
+struct PendingHandshakes {
+    count: Cell<usize>,
+    ended: Signal,
+}
+
+impl<R: Runtime> Core<R> {
+    /// Starts the inter-broker networking tasks. Every core accepts connections, and core 0 also connects to all
+    /// brokers. Pass the returned tasks to [`Core::shut_down`].
+    #[must_use]
+    pub fn start_peers<N: Network>(self: &Rc<Self>, network: &N, setup: &PeerSetup) -> Vec<R::Job> {
+        let (weak, dial_network, dial_setup) = (Rc::downgrade(self), network.clone(), setup.clone());
+        let dial = move |node, core| {
+            let Some(this) = weak.upgrade() else { return };
+            if this.peers.maintained.borrow_mut().insert((node, core)) {
+                let (network, setup) = (dial_network.clone(), dial_setup.clone());
+                this.runtime.spawn(this.clone().keep_connected(network, setup, (node, core)));
+            }
+        };
+        let _ = self.peers.dial.set(Box::new(dial));
+        let mut tasks = vec![self.runtime.start(self.clone().accept_peers(network.clone(), setup.clone()))];
+        if self.id == CoreId(0) {
+            // Start at a random request id, so that a late response to the previous incarnation matches no new request.
+            self.control().last_request_id.set(setup.incarnation.as_u64_pair().1 >> 1);
+            tasks.push(self.runtime.start(self.clone().connect_to_all_brokers(setup.clone())));
+            if !setup.bootstrap.is_empty() {
+                tasks.push(
+                    self.runtime.start(self.clone().probe_bootstrap_servers(network.clone(), setup.clone())),
+                );
+            }
+        }
+        tasks
+    }
+
+    async fn accept_peers<N: Network>(self: Rc<Self>, network: N, setup: PeerSetup) {
+        let handshakes = Rc::new(PendingHandshakes::default());
+        loop {
+            while handshakes.count.get() >= HANDSHAKES_MAX {
+                handshakes.ended.wait().await;
+            }
+            let link = network.accept().await;
+            if self.peers.is_shut_down() {
+                return;
+            }
+            handshakes.count.set(handshakes.count.get() + 1);
+            let (core, setup, handshakes) = (self.clone(), setup.clone(), handshakes.clone());
+            self.runtime.spawn(async move {
+                let (local, acceptor) =
+                    (core.handshake_identity(&setup), InboundHandshake::new(core.runtime.random_id()));
+                let own = (&local, &setup.secret);
+                let screen = async |&peer: &ConnectingBroker| {
+                    // Only core 0 has a connection from every running broker.
+                    core.call(CoreId(0), move |core| async move {
+                        identity::screen(&peer, &core.node, core.catalog().image(), &core.peers)
+                    })
+                    .await
+                };
+                let handshake =
+                    accept_handshake(&link, acceptor, own, screen, &core.log_limiter, core.monotonic());
+                let peer = core.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+                handshakes.count.set(handshakes.count.get() - 1);
+                handshakes.ended.notify();
+                if let Some(Some(peer)) = peer {
+                    core.route_peer_connection(peer, link).await;
+                }
+            });
+        }
+    }
+
+    /// Moves an accepted connection to the core that the peer requested.
+    async fn route_peer_connection<L: Link>(self: Rc<Self>, peer: ConnectingBroker, link: L) {
+        if peer.target_core == self.id {
+            return self.serve_peer_connection(peer, link).await;
+        }
+        if let Ok(detached) = link.hand_over() {
+            let task = move |core: &Rc<Core<R>>| {
+                let target = core.clone();
+                core.runtime
+                    .spawn(async move { target.serve_peer_connection(peer, L::adopt(detached)).await });
+            };
+            self.mailbox.send(peer.target_core, CoreMessage::Run(Box::new(task)));
+        }
+    }
+
+    async fn serve_peer_connection(self: Rc<Self>, peer: ConnectingBroker, link: impl Link) {
+        if peer.connection == 0 {
+            self.serve_metadata_copy(&peer, &link).await;
+            return;
+        }
+        let Some(incoming) = self.peers.register_incoming(peer, INCOMING_MAX, self.monotonic()) else {
+            return;
+        };
+        tracing::debug!(broker = peer.node.0, core = peer.core.0, "another broker connected");
+        let reason = self.run_incoming_connection(&incoming, &link).await;
+        tracing::debug!(
+            broker = peer.node.0,
+            core = peer.core.0,
+            "incoming connection from another broker closed: {reason}"
+        );
+        self.peers.unregister_incoming(&incoming);
+    }
+}

@@ -1,0 +1,300 @@
+//! Message queues to and from other brokers. This layer treats messages as opaque bytes.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::base::{CoreId, Instant, NodeId, Signal};
+use crate::io::Address;
+use crate::peer::{
+    ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerSendError, ReceiveWindow, Secret,
+    SendWindow,
+};
+
+/// The inter-broker configuration, which is the same for all cores.
+#[derive(Clone, Debug)]
+pub struct PeerSetup {
+    /// `interbroker.secret`.
+    pub secret: Secret,
+    /// A random id for this run of the broker process.
+    pub incarnation: Uuid,
+    /// `controller.quorum.voters`, without this broker.
+    pub brokers: Vec<(NodeId, Address)>,
+    /// Whether `controller.quorum.voters` lists this broker.
+    pub is_listed_voter: bool,
+    /// `controller.quorum.bootstrap.servers`. It contains `address` only if the listed brokers are the initial voters.
+    pub bootstrap: Vec<Address>,
+    /// This broker's advertised inter-broker address.
+    pub address: Address,
+}
+
+impl PeerSetup {
+    /// The bootstrap servers other than this broker.
+    pub(crate) fn other_bootstrap_servers(&self) -> impl Iterator<Item = &Address> {
+        self.bootstrap.iter().filter(|server| **server != self.address)
+    }
+}
+
+/// A message received from another broker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PeerMessage {
+    /// The sending broker.
+    pub from: NodeId,
+    /// The sending core.
+    pub core: CoreId,
+    /// The sender's incarnation.
+    pub incarnation: Uuid,
+    /// The encoded message.
+    pub bytes: Bytes,
+}
+
+/// The send state for one core of another broker. It persists across reconnects.
+#[derive(Default)]
+pub(crate) struct Outgoing {
+    /// The number of connections opened so far.
+    pub(crate) opened: Cell<u64>,
+    /// The protocol version negotiated on the latest connection.
+    pub(crate) protocol: Cell<u8>,
+    pub(crate) window: RefCell<SendWindow>,
+    pub(crate) changed: Signal,
+}
+
+/// The receive state of a connection from one core of another broker.
+pub(crate) struct Incoming {
+    pub(crate) peer: ConnectingBroker,
+    pub(crate) intake: RefCell<ReceiveWindow>,
+    /// When the last frame was received.
+    pub(crate) last_received: Cell<Instant>,
+    /// Notified when an acknowledgement may be due or the connection must close.
+    pub(crate) changed: Signal,
+    /// Set when a newer connection replaces this one, or this broker shuts down.
+    pub(crate) is_closed: Cell<bool>,
+}
+
+impl Incoming {
+    fn wake_if_due(&self) {
+        if self.intake.borrow().is_ack_due(self.last_received.get()) {
+            self.changed.notify();
+        }
+    }
+
+    pub(crate) fn close(&self) {
+        self.is_closed.set(true);
+        self.changed.notify();
+    }
+}
+
+/// One core's connections and message queues to other brokers.
+#[derive(Default)]
+pub struct Peers {
+    outgoing: RefCell<BTreeMap<(NodeId, CoreId), Rc<Outgoing>>>,
+    incoming: RefCell<BTreeMap<(NodeId, CoreId), Rc<Incoming>>>,
+    received: RefCell<VecDeque<(Rc<Incoming>, Bytes)>>,
+    changed: Signal,
+    /// The number of connection attempts that this core has made.
+    connect_attempts: Cell<u64>,
+    is_shut_down: Cell<bool>,
+    /// Starts the task that maintains a connection to a core of another broker.
+    pub(crate) dial: OnceCell<Box<dyn Fn(NodeId, CoreId)>>,
+    /// The remote cores for which a connection task is running.
+    pub(crate) maintained: RefCell<BTreeSet<(NodeId, CoreId)>>,
+    /// The inter-broker addresses that other brokers have announced to core 0.
+    pub(crate) announced_addresses: RefCell<BTreeMap<NodeId, Address>>,
+    /// The first message on every connection from core 0 to another broker's core 0. It announces this broker's
+    /// address.
+    pub(crate) address_message: OnceCell<Bytes>,
+    /// The second message on such a connection: the metadata progress that the other broker last reported.
+    pub(crate) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
+}
+
+impl Peers {
+    /// Sends a message of up to [`MESSAGE_BYTES_MAX`](crate::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
+    /// Messages arrive in order and at most once. Those in flight when a connection closes are lost.
+    ///
+    /// # Errors
+    /// Fails if the message cannot be queued. After each disconnect, one call fails with [`PeerSendError::Disconnected`] even
+    /// if a new connection is already open. That error is the only sign that earlier messages may be lost; between two
+    /// such errors, delivery has no gaps.
+    pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), PeerSendError> {
+        self.send_to((to, CoreId(0)), message.into())
+    }
+
+    /// Like [`Peers::send`], for any remote core that this core is [connected](crate::node::Core::connect_to_peer) to.
+    ///
+    /// # Errors
+    /// The errors of [`Peers::send`].
+    pub(crate) fn send_to(
+        &self,
+        to: (NodeId, CoreId),
+        message: impl Into<OutboundMessage>,
+    ) -> Result<(), PeerSendError> {
+        let outgoing = self.outgoing.borrow().get(&to).cloned().ok_or(PeerSendError::Disconnected)?;
+        outgoing.window.borrow_mut().push(message)?;
+        outgoing.changed.notify();
+        Ok(())
+    }
+
+    /// Waits for the next message from another broker. A message counts against its sender's window until it is
+    /// returned here.
+    pub async fn receive(&self) -> PeerMessage {
+        loop {
+            let changed = self.changed.wait();
+            if let Some(message) = self.try_receive() {
+                return message;
+            }
+            changed.await;
+        }
+    }
+
+    /// Like [`Peers::receive`], but returns `None` if no message is queued.
+    pub fn try_receive(&self) -> Option<PeerMessage> {
+        let (incoming, bytes) = self.received.borrow_mut().pop_front()?;
+        incoming.intake.borrow_mut().consume();
+        incoming.wake_if_due();
+        let ConnectingBroker { node: from, core, incarnation, .. } = incoming.peer;
+        Some(PeerMessage { from, core, incarnation, bytes })
+    }
+
+    /// The brokers to whose core 0 this core has an open connection, sorted by id.
+    #[must_use]
+    pub fn connected(&self) -> Vec<NodeId> {
+        let outgoing = self.outgoing.borrow();
+        let open =
+            outgoing.iter().filter(|((_, core), to)| *core == CoreId(0) && to.window.borrow().is_open());
+        open.map(|((node, _), _)| *node).collect()
+    }
+
+    /// The brokers that have an open connection to this core, sorted by id.
+    #[must_use]
+    pub fn incoming_brokers(&self) -> Vec<NodeId> {
+        let mut nodes: Vec<NodeId> = self.incoming.borrow().keys().map(|(node, _)| *node).collect();
+        nodes.dedup();
+        nodes
+    }
+
+    /// The highest protocol version that a broker supports, if its core 0 is connected to this core.
+    pub(crate) fn protocol_of(&self, node: NodeId) -> Option<u8> {
+        self.incoming.borrow().get(&(node, CoreId(0))).map(|incoming| incoming.peer.protocols.last)
+    }
+
+    /// Whether this incarnation of a broker is connected to this core, and this core to that broker. Each connection
+    /// carries messages in one direction, so a broker with only one of them can neither replicate nor follow the
+    /// metadata.
+    pub(crate) fn is_connected_both_ways(&self, node: NodeId, incarnation: Uuid) -> bool {
+        self.connection((node, CoreId(0))) > 0
+            && self.find_incoming(node, |peer| peer.incarnation == incarnation).is_some()
+    }
+
+    /// A connection from any core of a broker that matches `predicate`.
+    pub(crate) fn find_incoming(
+        &self,
+        node: NodeId,
+        predicate: impl Fn(&ConnectingBroker) -> bool,
+    ) -> Option<ConnectingBroker> {
+        let incoming = self.incoming.borrow();
+        incoming
+            .range((node, CoreId(0))..=(node, CoreId(u16::MAX)))
+            .map(|(_, from)| from.peer)
+            .find(predicate)
+    }
+
+    /// The sequence number of the open connection to a remote core, starting at 1, or 0 if there is none.
+    pub(crate) fn connection(&self, to: (NodeId, CoreId)) -> u64 {
+        let outgoing = self.outgoing.borrow();
+        outgoing.get(&to).filter(|to| to.window.borrow().is_open()).map_or(0, |to| to.opened.get())
+    }
+
+    /// The protocol version of the latest connection to a remote core, or 0 if there has been none.
+    pub(crate) fn protocol_to(&self, to: (NodeId, CoreId)) -> u8 {
+        self.outgoing.borrow().get(&to).map_or(0, |to| to.protocol.get())
+    }
+
+    /// The sequence number of the open connection from a remote core, starting at 1, or 0 if there is none.
+    pub(crate) fn incoming_connection(&self, from: (NodeId, CoreId)) -> u64 {
+        self.incoming.borrow().get(&from).map_or(0, |incoming| incoming.peer.connection)
+    }
+
+    /// The incarnation of the broker whose core is connected to this one.
+    pub(crate) fn incoming_incarnation(&self, from: (NodeId, CoreId)) -> Option<Uuid> {
+        self.incoming.borrow().get(&from).map(|incoming| incoming.peer.incarnation)
+    }
+
+    pub(crate) fn outgoing(&self, to: (NodeId, CoreId)) -> Rc<Outgoing> {
+        self.outgoing.borrow_mut().entry(to).or_default().clone()
+    }
+
+    pub(crate) fn next_connection(&self) -> u64 {
+        self.connect_attempts.set(self.connect_attempts.get() + 1);
+        self.connect_attempts.get()
+    }
+
+    /// Registers an incoming connection and closes the one that it replaces. Returns `None` if a newer connection
+    /// exists, the limit is reached or the broker is shutting down.
+    pub(crate) fn register_incoming(
+        &self,
+        peer: ConnectingBroker,
+        incoming_max: usize,
+        now: Instant,
+    ) -> Option<Rc<Incoming>> {
+        if self.is_shut_down.get() {
+            return None;
+        }
+        let mut incoming = self.incoming.borrow_mut();
+        let key = (peer.node, peer.core);
+        match incoming.get(&key) {
+            Some(older) if peer.is_newer_than(&older.peer) => older.close(),
+            Some(_) => return None,
+            None if incoming.len() >= incoming_max => return None,
+            None => {}
+        }
+        let new = Rc::new(Incoming {
+            peer,
+            intake: RefCell::default(),
+            last_received: Cell::new(now),
+            changed: Signal::new(),
+            is_closed: Cell::new(false),
+        });
+        incoming.insert(key, new.clone());
+        Some(new)
+    }
+
+    /// Unregisters an incoming connection, unless a newer one has replaced it.
+    pub(crate) fn unregister_incoming(&self, closed: &Rc<Incoming>) {
+        let key = (closed.peer.node, closed.peer.core);
+        let mut incoming = self.incoming.borrow_mut();
+        if incoming.get(&key).is_some_and(|current| Rc::ptr_eq(current, closed)) {
+            incoming.remove(&key);
+        }
+    }
+
+    /// Accepts one part of a message, and queues the message once it is complete.
+    pub(crate) fn receive_part(
+        &self,
+        from: &Rc<Incoming>,
+        place: PartHeader,
+        bytes: Bytes,
+    ) -> Result<(), MalformedFrame> {
+        let complete = from.intake.borrow_mut().receive(place, bytes)?;
+        match complete {
+            Some(message) => {
+                self.received.borrow_mut().push_back((from.clone(), message));
+                self.changed.notify();
+            }
+            None => from.wake_if_due(),
+        }
+        Ok(())
+    }
+
+    /// Closes all incoming connections and rejects new ones.
+    pub(crate) fn shut_down(&self) {
+        self.is_shut_down.set(true);
+        self.incoming.borrow().values().for_each(|incoming| incoming.close());
+    }
+
+    pub(crate) fn is_shut_down(&self) -> bool {
+        self.is_shut_down.get()
+    }
+}

@@ -1,0 +1,74 @@
+//! Turns fatal client errors into retriable ones while this leader may have been replaced without knowing it.
+//!
+//! An isolated leader cannot commit records, but it could still reject valid requests. The new leader may have the
+//! batches that look like a producer's sequence gap, or the offsets that look out of range for a consumer. Clients
+//! treat these errors as final: librdkafka's producer fails permanently, and a consumer applies `auto.offset.reset`.
+//! They are therefore told to look up the leader again instead.
+//!
+//! A new leader comes from the ISR and is elected only after this broker was unreachable. By then the connection to it
+//! has closed or timed out, and on a new connection it refuses replication. A leader that was not replaced is uncertain
+//! only until that follower responds or leaves the ISR.
+
+use crate::base::{LeaderEpoch, PartitionKey};
+use crate::io::Runtime;
+use crate::log::EpochEnd;
+use crate::log::producers::ProducerError;
+use crate::node::core::Core;
+use crate::shard::{AppendError, DeleteRecordsError, FetchError, PeekPosition, PeekResult};
+
+impl<R: Runtime> Core<R> {
+    fn may_be_stale_leader(&self, key: PartitionKey) -> bool {
+        self.replicas.leaders.borrow().get(&key).is_some_and(|leader| !leader.is_leadership_confirmed())
+    }
+
+    /// Replaces a sequence-gap error with `NotLeader` if this leader may be stale.
+    pub(in crate::node) fn client_append_error(&self, key: PartitionKey, error: AppendError) -> AppendError {
+        let is_gap = matches!(error, AppendError::Producer(ProducerError::OutOfOrder { .. }));
+        if is_gap && self.may_be_stale_leader(key) { AppendError::NotLeader } else { error }
+    }
+
+    /// Makes the error for a deletion above the high watermark retriable if this leader may be stale.
+    pub(super) fn client_delete_error(
+        &self,
+        key: PartitionKey,
+        error: DeleteRecordsError,
+    ) -> DeleteRecordsError {
+        let is_ahead = matches!(error, DeleteRecordsError::OutOfRange { asked, high_watermark } if asked > high_watermark);
+        if is_ahead && self.may_be_stale_leader(key) { DeleteRecordsError::Moved } else { error }
+    }
+
+    /// Peeks at a partition for a consumer. Divergence or an offset beyond the log end becomes a retriable error if
+    /// another broker may have those records.
+    pub(in crate::node) fn peek_for_consumer(
+        &self,
+        position: PeekPosition,
+    ) -> Result<PeekResult, FetchError> {
+        let peek = self.shard.peek(position);
+        let is_ahead = match &peek {
+            Ok(peek) => peek.diverging.is_some(),
+            Err(FetchError::OutOfRange(bounds)) => position.from >= bounds.log_start,
+            Err(_) => false,
+        };
+        if is_ahead && self.may_lack_log_end(position.key) { Err(FetchError::Moved) } else { peek }
+    }
+
+    /// Whether an offset beyond this log may be valid on another broker. A fetch that began on the leader can still be
+    /// waiting when this replica has become a follower and discarded its log.
+    pub(in crate::node) fn may_lack_log_end(&self, key: PartitionKey) -> bool {
+        let is_follower = self.shard.leader_epoch(key).is_some_and(|epoch| self.shard.follows(key, epoch));
+        is_follower || self.may_be_stale_leader(key)
+    }
+
+    /// Looks up the end offset of a leader epoch for a consumer. An unknown epoch is a retriable error
+    /// if this leader may be stale.
+    pub(in crate::node) fn epoch_end(
+        &self,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<EpochEnd>, FetchError> {
+        match self.shard.epoch_end(key, epoch) {
+            Ok(None) if self.may_be_stale_leader(key) => Err(FetchError::Moved),
+            end => end,
+        }
+    }
+}

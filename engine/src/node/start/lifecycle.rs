@@ -1,0 +1,99 @@
+//! Recovers, opens and shuts down one core.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::core_args::CoreArgs;
+use super::recovery_log::log_recovery;
+use super::setup::{Setup, scrub_limits, space_limits};
+use crate::base::{CoreId, TopicId};
+use crate::io::{DiskError, DiskResult, Runtime};
+use crate::node::catalog::Catalog;
+use crate::node::core::Core;
+use crate::shard::{CoreJournal, RecoveryError, recover};
+
+/// How long a stopping core waits for other cores to release the buffers that it lent.
+const LOANS_WAIT: Duration = Duration::from_secs(2);
+
+/// The reason that a core failed to open.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CoreError {
+    /// Journal recovery failed.
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+    /// The journal could not be opened for writing.
+    #[error("failed to open the journal of core {}: {error}", .core.0)]
+    Journal {
+        /// The core that owns the journal.
+        core: CoreId,
+        /// The I/O error.
+        error: DiskError,
+    },
+    /// The free-space check failed.
+    #[error("failed to check free space in the data directory: {0}")]
+    Space(DiskError),
+}
+
+/// Recovers a core's journal and opens the core, after [`boot`](super::boot::boot). All cores do this concurrently.
+/// Once all are open, the broker can accept requests, and [`Core::start_tasks`] starts the background work.
+///
+/// # Errors
+/// See [`CoreError`]. A failure does not lose acknowledged records.
+pub async fn open_core<R: Runtime>(
+    setup: &Arc<Setup>,
+    mut args: CoreArgs<R>,
+    journal: CoreJournal,
+) -> Result<Rc<Core<R>>, CoreError> {
+    let (runtime, core) = (args.runtime.clone(), args.id);
+    let catalog = Catalog::new(args.image.clone(), &args.node);
+    let hosted = catalog.hosted(&args.node);
+    let was_corrupt = journal.had_corrupt_frames();
+    let (shard, report) = recover(&args.disk, hosted, journal, runtime.now()).await?;
+    log_recovery(Some(core), &report);
+    let settings = setup.shard_settings(runtime.is_clock_synchronised());
+    let shard =
+        shard.open(settings, runtime.now()).await.map_err(|error| CoreError::Journal { core, error })?;
+    // The free space must be known before the first request is served.
+    shard.refresh_disk_space(runtime.now()).await.map_err(CoreError::Space)?;
+    let (shared_setup, shared_shard, apply) = (setup.clone(), shard.clone(), args.apply);
+    args.apply = Box::new(move |settings| {
+        apply(settings);
+        shared_shard.set_producer_expiration(settings.producer_id_expiration_ms);
+        shared_shard.set_retention_check_interval(settings.retention_check_interval_ms);
+        shared_shard.set_space_limits(space_limits(settings, shared_setup.cores));
+        shared_shard.set_cleaner(shared_setup.cleaner(settings));
+        shared_shard.set_scrub_limits(scrub_limits(settings, shared_setup.cores));
+    });
+    let core = Core::new(setup, args, catalog, shard);
+    core.replicas.may_have_lost_records.set(was_corrupt || report.frames_corrupt > 0);
+    core.init_replica_roles();
+    Ok(core)
+}
+
+impl<R: Runtime> Core<R> {
+    /// Removes the files of deleted topics that the previous run left on disk.
+    pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) {
+        if let Err(error) = self.shard.remove_deleted_topics(deleted).await {
+            tracing::warn!(%error, "failed to remove the files of deleted topics; retrying at the next start");
+        }
+    }
+
+    /// Shuts the core down and stops `tasks`. Afterwards all acknowledged records are in their segments, every file is
+    /// trimmed to the end of its log, and the core serves no more requests.
+    ///
+    /// # Errors
+    /// Returns the I/O error if closing the shard fails. Acknowledged records remain safe in the journal.
+    pub async fn shut_down(&self, tasks: Vec<R::Job>) -> DiskResult<()> {
+        self.peers.shut_down();
+        let deadline = self.monotonic().after(LOANS_WAIT);
+        while !self.loans.is_empty() && self.monotonic() < deadline {
+            self.runtime.sleep(Duration::from_millis(1)).await;
+        }
+        let closed = self.shard.close(self.runtime.now()).await;
+        for task in tasks {
+            self.runtime.stop(task).await;
+        }
+        closed
+    }
+}

@@ -1,0 +1,40 @@
+//! Logs the result of journal recovery.
+
+use crate::base::CoreId;
+use crate::shard::RecoveryReport;
+
+/// Logs the recovery of one core, or with `None` the joint recovery of all cores.
+pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport) {
+    let core = core.map(|core| core.0);
+    if report.frames > 0 {
+        // `perf/recovery` finds this record by its exact message.
+        tracing::info!(
+            core,
+            journals = report.journals,
+            frames = report.frames,
+            batches = report.batches,
+            bytes = report.bytes,
+            extents = report.extents,
+            extents_torn = report.extents_torn,
+            torn = report.torn,
+            "recovered"
+        );
+    }
+    if report.journals_set_aside > 0 {
+        tracing::warn!(
+            core,
+            files = report.journals_set_aside,
+            "keeping journal files that an earlier start found corrupt or unreadable; list them with `ringlog log \
+             damage`"
+        );
+    }
+    if report.frames_corrupt > 0 || !report.partitions_quarantined.is_empty() {
+        tracing::error!(
+            core,
+            frames = report.frames_corrupt,
+            partitions = ?report.partitions_quarantined,
+            "recovery found corruption; the affected partitions are quarantined and their files are kept. Run \
+             `ringlog log damage` for details"
+        );
+    }
+}

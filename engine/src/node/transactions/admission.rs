@@ -1,0 +1,251 @@
+//! Transaction verification (KIP-890): a transactional batch is appended only if the coordinator confirms that its
+//! partition is in the transaction. Newer producers skip AddPartitionsToTxn, and their first batch adds the partition.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use wire::ErrorCode;
+use wire::produce::Request;
+
+use super::run::{TxnCoordinatorError, partition_of_transaction};
+use crate::base::{CoreId, Now, PartitionKey, TopicId, Verification};
+use crate::io::Runtime;
+use crate::log::producers::ProducerError;
+use crate::metadata::Operation;
+use crate::node::catalog::{Catalog, TopicEntry};
+use crate::node::cluster::rpc_message::{VerifyTxnRequest, VerifyTxnResponse};
+use crate::node::core::Core;
+use crate::node::requests::permit::Permit;
+use crate::node::requests::transaction;
+use crate::record::BatchHeader;
+use crate::shard::{AppendError, Appended};
+use crate::txn::{ProducerIdAndEpoch, TransactionError, TxnCoordinator, TxnOperation, TxnRequest};
+
+/// The first Produce version that implicitly adds partitions to the transaction.
+const VERSION_WITH_IMPLICIT_ADD: i16 = 12;
+
+/// The first Produce version whose clients understand TRANSACTION_ABORTABLE.
+const VERSION_WITH_ABORTABLE: i16 = 11;
+
+/// The coordinator's verdict on a batch: its verification, if it needs one, or the error for its producer.
+type Admission = Result<Option<Verification>, ErrorCode>;
+
+/// The verdicts for one request. It may name a partition more than once, so each is bound to a producer id and epoch.
+#[derive(Default)]
+pub(crate) struct Admissions(BTreeMap<(PartitionKey, i64, i16), Admission>);
+
+impl Admissions {
+    fn insert(&mut self, write: &TransactionalWrite, admission: Admission) {
+        self.0.insert(Self::key(write.key, &write.header), admission);
+    }
+
+    /// The verdict on a batch for this partition, if it is transactional.
+    pub(crate) fn get(&self, key: PartitionKey, batch: &[u8]) -> Option<&Admission> {
+        self.0.get(&Self::key(key, BatchHeader::peek(batch)?))
+    }
+
+    fn key(partition: PartitionKey, header: &BatchHeader) -> (PartitionKey, i64, i16) {
+        (partition, header.producer_id(), header.producer_epoch())
+    }
+}
+
+/// A partition that a request writes to in its transaction.
+struct TransactionalWrite {
+    topic: String,
+    key: PartitionKey,
+    header: BatchHeader,
+    verification: Option<Verification>,
+}
+
+impl<R: Runtime> Core<R> {
+    /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
+    ///
+    /// # Errors
+    /// As [`Shard::append`](crate::shard::Shard::append).
+    pub(crate) fn append_produced(
+        &self,
+        now: Now,
+        key: PartitionKey,
+        batch: &[u8],
+        verification: Option<Verification>,
+    ) -> Result<Appended, AppendError> {
+        let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
+        // Check again, because a transaction that was open at admission may have ended since.
+        let appended = match (header.and_then(|header| self.shard.verification(key, header)), verification) {
+            (None, _) => self.shard.append(now, key, batch),
+            (Some(_), Some(verification)) => self.shard.append_verified(now, key, batch, verification),
+            (Some(_), None) => {
+                let producer = header.map_or(-1, BatchHeader::producer_id);
+                Err(AppendError::Producer(ProducerError::Unverified { producer }))
+            }
+        };
+        appended.map_err(|error| self.client_append_error(key, error))
+    }
+
+    /// Decides which transactional batches of a produce request may be appended. The coordinator is consulted for the
+    /// partitions in which the transaction is not open yet.
+    pub(crate) async fn admit_transactional_batches(
+        self: &Rc<Self>,
+        catalog: &Catalog,
+        transactional_id: &str,
+        version: i16,
+        request: &Request<'_>,
+        permit: &Permit,
+    ) -> Admissions {
+        let mut by_core: BTreeMap<CoreId, Vec<TransactionalWrite>> = BTreeMap::new();
+        for topic in &request.topic_data {
+            let entry = match version {
+                13.. => catalog.topic_by_id(TopicId(topic.topic_id)),
+                _ => catalog.topic(topic.name),
+            };
+            let is_authorized =
+                |entry: &&Rc<TopicEntry>| permit.topic(Operation::Write, &entry.topic.name).is_ok();
+            let Some(entry) = entry.filter(is_authorized) else { continue };
+            for partition in &topic.partition_data {
+                let state = usize::try_from(partition.index).ok().and_then(|i| entry.topic.partitions.get(i));
+                let Some(state) = state.filter(|state| self.node.leads(state)) else { continue };
+                let header = partition.records.as_bytes().and_then(BatchHeader::peek).copied();
+                let Some(header) = header.filter(|h| h.attributes().is_transactional()) else { continue };
+                let key = PartitionKey { topic: entry.topic.id, index: partition.index };
+                let topic = entry.topic.name.clone();
+                let write = TransactionalWrite { topic, key, header, verification: None };
+                by_core.entry(self.node.core_of(state)).or_default().push(write);
+            }
+        }
+        let mut admissions = Admissions::default();
+        let mut by_producer: BTreeMap<(i64, i16), Vec<TransactionalWrite>> = BTreeMap::new();
+        for (at, writes) in by_core {
+            for write in self.call(at, |core| async move { core.begin_txn_verifications(writes) }).await {
+                if write.verification.is_none() {
+                    admissions.insert(&write, Ok(None));
+                } else {
+                    let producer = (write.header.producer_id(), write.header.producer_epoch());
+                    by_producer.entry(producer).or_default().push(write);
+                }
+            }
+        }
+        let adds = version >= VERSION_WITH_IMPLICIT_ADD;
+        for ((id, epoch), writes) in by_producer {
+            let partitions: Vec<(String, i32)> =
+                writes.iter().map(|write| (write.topic.clone(), write.key.index)).collect();
+            let confirmed = if adds || catalog.broker().transactions.verifies_partitions {
+                let (transactional_id, producer) =
+                    (transactional_id.to_owned(), ProducerIdAndEpoch { id, epoch });
+                self.confirm_partitions(VerifyTxnRequest { transactional_id, producer, adds, partitions })
+                    .await
+            } else {
+                VerifyTxnResponse {
+                    coordinator_epoch: i32::MAX,
+                    codes: vec![ErrorCode::None; partitions.len()],
+                }
+            };
+            for (write, code) in writes.into_iter().zip(confirmed.codes) {
+                // The previous transaction's marker may have arrived meanwhile, because newer clients do
+                // not wait for it.
+                let verification = match adds {
+                    true => Some(Verification::ByEpoch),
+                    false => write.verification.map(|pending| pending.by(confirmed.coordinator_epoch)),
+                };
+                let is_included = code == ErrorCode::None;
+                admissions.insert(
+                    &write,
+                    if is_included { Ok(verification) } else { Err(produce_error_code(code, version)) },
+                );
+            }
+        }
+        admissions
+    }
+
+    fn begin_txn_verifications(&self, mut writes: Vec<TransactionalWrite>) -> Vec<TransactionalWrite> {
+        for write in &mut writes {
+            write.verification = self.shard.verification(write.key, &write.header);
+        }
+        writes
+    }
+
+    /// Asks a transaction's coordinator, on any broker, to verify that partitions are in the transaction
+    /// or to add them.
+    pub(crate) async fn confirm_partitions(self: &Rc<Self>, request: VerifyTxnRequest) -> VerifyTxnResponse {
+        let leader = {
+            let catalog = self.catalog();
+            partition_of_transaction(&catalog, &request.transactional_id)
+                .ok()
+                .and_then(|(_, state)| state.leader)
+        };
+        match leader {
+            Some(other) if other != self.node.id => self.confirm_partitions_remotely(other, request).await,
+            _ => self.confirm_partitions_locally(request).await,
+        }
+    }
+
+    /// Verifies or adds the partitions of a transaction that this broker coordinates.
+    pub(crate) async fn confirm_partitions_locally(
+        self: &Rc<Self>,
+        request: VerifyTxnRequest,
+    ) -> VerifyTxnResponse {
+        let count = request.partitions.len();
+        let confirmed = match request.adds {
+            true => self.add_txn_partitions(request).await,
+            false => self.verify_txn_partitions(request).await,
+        };
+        confirmed.unwrap_or_else(|error| VerifyTxnResponse::refused(transaction::from_failure(&error), count))
+    }
+
+    async fn add_txn_partitions(
+        self: &Rc<Self>,
+        request: VerifyTxnRequest,
+    ) -> Result<VerifyTxnResponse, TxnCoordinatorError> {
+        let VerifyTxnRequest { transactional_id, producer, partitions, .. } = request;
+        let count = partitions.len();
+        let operation = TxnOperation::AddPartitions { producer, partitions, bump_epoch: true };
+        self.call_txn_coordinator(TxnRequest { transactional_id, operation }).await?;
+        Ok(VerifyTxnResponse { coordinator_epoch: i32::MAX, codes: vec![ErrorCode::None; count] })
+    }
+
+    async fn verify_txn_partitions(
+        self: &Rc<Self>,
+        request: VerifyTxnRequest,
+    ) -> Result<VerifyTxnResponse, TxnCoordinatorError> {
+        let VerifyTxnRequest { transactional_id: id, producer, partitions, .. } = request;
+        let mut is_certain = false;
+        loop {
+            let (name, partitions) = (id.clone(), partitions.clone());
+            let inspect =
+                move |coordinator: &TxnCoordinator| coordinator.verify(&name, producer, &partitions);
+            let (epoch, verified) = self.inspect_txn_coordinator(&id, inspect).await?;
+            let is_included =
+                verified.as_ref().is_ok_and(|verified| verified.iter().all(|is_included| *is_included));
+            if !is_included && !is_certain {
+                // This coordinator may be stale. Before rejecting the batch, commit a write to prove that it is not.
+                let attest =
+                    TxnRequest { transactional_id: id.clone(), operation: TxnOperation::ConfirmCoordinator };
+                match self.call_txn_coordinator(attest).await {
+                    // Any other error means that the coordinator could not commit that write.
+                    Ok(_)
+                    | Err(TxnCoordinatorError::Transaction(
+                        TransactionError::InvalidProducerIdMapping | TransactionError::InvalidRequest,
+                    )) => is_certain = true,
+                    Err(error) => return Err(error),
+                }
+                continue;
+            }
+            let outside = transaction::from_transaction_error(TransactionError::TransactionAbortable);
+            let code = |is_included: bool| if is_included { ErrorCode::None } else { outside };
+            let codes = verified?.into_iter().map(code).collect();
+            return Ok(VerifyTxnResponse { coordinator_epoch: epoch.0, codes });
+        }
+    }
+}
+
+/// Maps a coordinator's error to the error in the produce response. Older producers retry only errors that they know.
+fn produce_error_code(code: ErrorCode, version: i16) -> ErrorCode {
+    match code {
+        ErrorCode::ConcurrentTransactions
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        ErrorCode::TransactionAbortable if version < VERSION_WITH_ABORTABLE => ErrorCode::InvalidTxnState,
+        other => other,
+    }
+}

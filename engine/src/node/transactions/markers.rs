@@ -1,0 +1,169 @@
+//! Writes a transaction's commit or abort marker to each of its partitions, on whichever core or broker leads it.
+//! Writes are retried until every marker is committed or another coordinator takes over.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use wire::ErrorCode;
+
+use super::rpc::RPC_TIMEOUT;
+use crate::base::{Bug, CoreId, NodeId, PartitionKey, planted};
+use crate::io::Runtime;
+use crate::node::catalog::OFFSETS_TOPIC;
+use crate::node::cluster::rpc_message::MarkerResults;
+use crate::node::coordinators::host::CoordinatorHost;
+use crate::node::core::Core;
+use crate::node::requests::errors;
+use crate::shard::{AppendError, Marker};
+use crate::txn::{TxnCoordinator, TxnMarkers};
+
+/// The delay before failed marker writes are retried. A leader election may be in progress.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a marker waits for buffer space. It must give up before the coordinator times out and resends it: a late
+/// duplicate could end the next transaction of a producer that keeps its epoch.
+const BUFFER_WAIT_MAX: Duration = Duration::from_millis(RPC_TIMEOUT.as_millis() as u64 / 2);
+
+impl<R: Runtime> Core<R> {
+    /// Writes the markers to all partitions of a transaction, then notifies its coordinator.
+    pub(super) async fn complete_transaction(
+        self: Rc<Self>,
+        host: Rc<CoordinatorHost<TxnCoordinator>>,
+        ending: TxnMarkers,
+    ) {
+        let marker = Marker {
+            producer_id: ending.producer.id,
+            producer_epoch: ending.producer.epoch,
+            coordinator_epoch: host.epoch.0,
+            committed: ending.committed,
+            transaction_version: ending.version,
+        };
+        let mut remaining = ending.partitions;
+        if planted(Bug::MarkAllButOne) && remaining.len() > 1 {
+            remaining.pop();
+        }
+        while !remaining.is_empty() {
+            remaining = self.try_write_markers(marker, remaining).await;
+            if host.is_stopped() || self.is_stopping() {
+                return;
+            }
+            if !remaining.is_empty() {
+                self.runtime.sleep(RETRY_INTERVAL).await;
+            }
+        }
+        host.step(|coordinator, out| {
+            coordinator.on_markers_written(self.now(), &ending.transactional_id, ending.producer, out);
+        });
+    }
+
+    /// Makes one attempt to write the marker to each partition. Returns the partitions to retry.
+    async fn try_write_markers(
+        self: &Rc<Self>,
+        marker: Marker,
+        partitions: Vec<(String, i32)>,
+    ) -> Vec<(String, i32)> {
+        let mut by_node: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
+        let (mut names, mut remaining) = (BTreeMap::new(), Vec::new());
+        {
+            let catalog = self.catalog();
+            for (topic, index) in partitions {
+                // A deleted partition needs no marker.
+                let Some(entry) = catalog.topic(&topic) else { continue };
+                let Some(state) = entry.topic.partitions.get(index as usize) else { continue };
+                let Some(leader) = state.leader else {
+                    remaining.push((topic, index));
+                    continue;
+                };
+                let key = PartitionKey { topic: entry.topic.id, index };
+                by_node.entry(leader).or_default().push(key);
+                names.insert(key, topic);
+            }
+        }
+        // Contact the leaders concurrently, so that an unreachable broker delays only its own partitions.
+        let results = join_all(by_node.into_iter().map(|(node, keys)| async move {
+            let results = match node == self.node.id {
+                true => self.write_local_markers(marker, keys.clone()).await,
+                false => self.write_remote_markers(node, marker, keys.clone()).await,
+            };
+            (keys, results)
+        }));
+        for (keys, results) in results.await {
+            let results: BTreeMap<PartitionKey, ErrorCode> = results.into_iter().collect();
+            for key in keys {
+                // A newer producer epoch in the partition means that this transaction has already ended there.
+                let is_done =
+                    matches!(results.get(&key), Some(ErrorCode::None | ErrorCode::InvalidProducerEpoch));
+                if !is_done && let Some(topic) = names.remove(&key) {
+                    remaining.push((topic, key.index));
+                }
+            }
+        }
+        remaining
+    }
+
+    /// Writes the marker to partitions that this broker leads, and waits until the markers are committed.
+    pub(crate) async fn write_local_markers(
+        self: &Rc<Self>,
+        marker: Marker,
+        keys: Vec<PartitionKey>,
+    ) -> MarkerResults {
+        let (mut by_core, mut results): (BTreeMap<CoreId, Vec<PartitionKey>>, _) = Default::default();
+        {
+            let catalog = self.catalog();
+            for key in keys {
+                match catalog.image().partition(key) {
+                    None => push_result(&mut results, key, ErrorCode::UnknownTopicOrPartition),
+                    Some(state) if !self.node.leads(state) => {
+                        push_result(&mut results, key, ErrorCode::NotLeaderOrFollower);
+                    }
+                    Some(state) => by_core.entry(self.node.core_of(state)).or_default().push(key),
+                }
+            }
+        }
+        for (at, keys) in by_core {
+            let work = move |core: Rc<Core<R>>| async move { core.append_markers(marker, keys).await };
+            results.extend(self.call(at, work).await);
+        }
+        results
+    }
+
+    /// Writes the marker to partitions on this core, and waits until the markers are committed.
+    async fn append_markers(self: &Rc<Self>, marker: Marker, keys: Vec<PartitionKey>) -> MarkerResults {
+        let offsets = self.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
+        let (mut results, mut appended) = (MarkerResults::new(), Vec::new());
+        let deadline = self.monotonic().after(BUFFER_WAIT_MAX);
+        for key in keys {
+            if Some(key.topic) == offsets {
+                // The group coordinator must see the marker to apply or discard the transaction's offset commits.
+                let code = self.write_offsets_marker(key.index, marker).await;
+                push_result(&mut results, key, code);
+                continue;
+            }
+            let result = loop {
+                match self.shard.end_transaction(self.now(), key, marker) {
+                    Err(AppendError::Backpressure) if self.monotonic() < deadline => {
+                        self.shard.wait_for_capacity().await
+                    }
+                    other => break other,
+                }
+            };
+            match result {
+                Ok(at) => appended.push((key, at)),
+                Err(error) => push_result(&mut results, key, errors::from_append_error(&error)),
+            }
+        }
+        for (key, at) in appended {
+            let is_committed = self.shard.until_durable(at.ticket).await.is_ok()
+                && self.shard.until_committed(key, at.leader_epoch, at.end).await;
+            let code = if is_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
+            push_result(&mut results, key, code);
+        }
+        results
+    }
+}
+
+fn push_result(results: &mut MarkerResults, key: PartitionKey, code: ErrorCode) {
+    results.push((key, code));
+}

@@ -1,0 +1,76 @@
+//! Persists the changed high watermarks of replicated partitions once per second. A restarted broker can then serve the
+//! same records even while the other replicas are down.
+//!
+//! The entries join the open frame, or form their own if there are no appends. No request waits for them, so records
+//! committed in the last second before a crash may stay invisible until the other replicas return. Checkpoints also
+//! store high watermarks, so a clean shutdown loses none.
+//!
+//! An entry has the same durability as its topic. Flushing for a relaxed topic would stall its producers every second
+//! and permanently keep its frames out of the page cache.
+
+use std::time::Duration;
+
+use crate::base::{Instant, Now};
+use crate::io::Disk;
+use crate::journal::HighWatermarkEntry;
+use crate::shard::append::FRAME_BYTES_TARGET;
+use crate::shard::state::{Shard, State};
+
+/// How often changed high watermarks are journaled.
+const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The maximum number of high watermarks per frame (256 KiB). The rest go into later frames.
+const HIGH_WATERMARKS_PER_FRAME: usize = 8192;
+
+impl<D: Disk> Shard<D> {
+    /// Journals the changed high watermarks if the interval has passed. Called on every tick.
+    pub(crate) fn persist_high_watermarks(&self, now: Now) {
+        let is_stopping = self.inner.draining.get() || self.inner.closing.get();
+        if is_stopping || self.inner.is_offline() || self.inner.settings.read_only {
+            return;
+        }
+        if self.inner.state.borrow_mut().push_high_watermarks(now.mono, &self.inner.disk) {
+            self.inner.commit_wakeup.notify();
+        }
+    }
+}
+
+impl<D: Disk> State<D> {
+    /// Adds the high watermarks that are due to the open frame. Returns whether any were added.
+    fn push_high_watermarks(&mut self, now: Instant, disk: &D) -> bool {
+        let due = self.journal.high_watermarks.last.after(PERSIST_INTERVAL);
+        let fits = || {
+            self.frame.fits(HIGH_WATERMARKS_PER_FRAME * size_of::<HighWatermarkEntry>(), FRAME_BYTES_TARGET)
+        };
+        if self.journal.high_watermarks.slots.is_empty() || now < due || !fits() {
+            return false;
+        }
+        let mut slots = std::mem::take(&mut self.journal.high_watermarks.slots);
+        let mut list = std::mem::take(&mut self.journal.high_watermarks.list);
+        let (count, mut durable) = (slots.len().min(HIGH_WATERMARKS_PER_FRAME), false);
+        for slot in slots.drain(..count) {
+            let Some(partition) = self.partition(slot) else { continue };
+            partition.hw_dirty = false;
+            let watermark = partition.hw_to_persist();
+            if std::mem::replace(&mut partition.journaled_hw, watermark) != watermark
+                && let Some(watermark) = partition.high_watermark_entry()
+            {
+                list.push(watermark);
+                durable |= !partition.settings.is_relaxed();
+            }
+        }
+        let has_entries = !list.is_empty();
+        if has_entries {
+            let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
+            self.frame
+                .push_high_watermarks(&list, durable, take)
+                .expect("allocation outside the pool cannot fail");
+            list.clear();
+        }
+        if slots.is_empty() {
+            self.journal.high_watermarks.last = now;
+        }
+        (self.journal.high_watermarks.slots, self.journal.high_watermarks.list) = (slots, list);
+        has_entries
+    }
+}

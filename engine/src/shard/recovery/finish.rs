@@ -1,0 +1,190 @@
+//! The last steps of recovery: writes checkpoints that supersede the journals, and sets corrupt journal files aside.
+
+use std::collections::BTreeSet;
+
+use rustc_hash::FxHashMap;
+
+use super::removed_cores;
+use super::replay::set_aside_name;
+use super::state::Recovery;
+use crate::base::{CoreId, Offset, PartitionKey};
+use crate::io::{Disk, DiskResult, FileName};
+use crate::journal::next_incarnation;
+use crate::log::names::SegmentFile;
+use crate::partition::segment_writer::ActiveSegment;
+use crate::partition::stored::PartitionState;
+use crate::shard::checkpoint::format;
+use crate::shard::journal::state::JournalState;
+use crate::shard::state::Shard;
+
+impl<D: Disk> Recovery<D> {
+    /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's files may already
+    /// be deleted, and batches appended after its missing beginning could not be found.
+    pub(super) fn roll_emptied_logs(&self) {
+        for shard in self.shards.values() {
+            let now = shard.inner.now.get();
+            let mut state = shard.inner.state.borrow_mut();
+            for partition in state.partitions.iter_mut().flatten() {
+                if let Some(start) =
+                    self.resume_offsets.get(&partition.key).filter(|_| !partition.quarantined)
+                {
+                    partition.offsets.reset_to(*start);
+                    partition.head.skip_to(*start, now);
+                    partition.written.skip_to(*start, now);
+                    partition.segment = ActiveSegment::new(*start);
+                }
+                let end = partition.written.end();
+                let emptied = partition.offsets.log_start() == end && partition.head.end() == end;
+                if emptied && !partition.quarantined && partition.written.active().bytes > 0 {
+                    partition.head.roll(now);
+                    partition.written.roll(now);
+                    let base = partition.written.active().base;
+                    partition.head.drop_before(base);
+                    partition.written.drop_before(base);
+                    partition.segment = ActiveSegment::new(base);
+                }
+            }
+        }
+    }
+
+    /// Deletes files of truncated segments that a crash left on disk. Quarantined partitions keep all their files.
+    pub(super) async fn remove_truncated_segments(&self) -> DiskResult<()> {
+        for key in &self.restored_from_journal {
+            let (bases, end): (BTreeSet<Offset>, Offset) = {
+                let state = self.shards[&self.owner[key]].inner.state.borrow();
+                let Some(partition) = state.by_key(*key).filter(|p| !p.quarantined) else { continue };
+                (partition.written.iter().map(|segment| segment.base).collect(), partition.written.end())
+            };
+            let dir = FileName::partition_dir(*key);
+            let mut stale = self.disk.list(&dir).await?;
+            stale.retain(|entry| match SegmentFile::parse(entry.name.base()) {
+                // Keep the snapshots of segments that compaction merged.
+                Some((base, SegmentFile::Snapshot)) => base > end,
+                Some((base, _)) => Some(&base) > bases.first() && !bases.contains(&base),
+                None => false,
+            });
+            for entry in &stale {
+                self.disk.remove(&entry.name).await?;
+            }
+            if !stale.is_empty() {
+                self.disk.sync_dir(&dir).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes new checkpoints for every core. Either of a core's two checkpoints can be lost, so a moved partition is
+    /// written to both checkpoints of its new core, under a higher generation, before its old core drops it.
+    pub(super) async fn checkpoint(&mut self) -> DiskResult<()> {
+        // Once the new checkpoints cover the corrupt frames, these marker files are the only record of the corruption.
+        for file in &self.corrupt_files {
+            self.disk.replace(&set_aside_name(file), Vec::new()).await?;
+        }
+        // A moved partition is written by its new core, but its old core's checkpoint may refer to its segments first.
+        // So make all segments and their directory entries durable now.
+        for shard in self.shards.values() {
+            shard.flush_written().await?;
+        }
+        let mut leaving: FxHashMap<CoreId, Vec<PartitionState>> = FxHashMap::default();
+        let found = self.old_owner.iter().map(|(key, core)| (*key, *core));
+        let previous_owners: BTreeSet<(PartitionKey, CoreId)> =
+            found.chain(self.stale_owners.iter().copied()).collect();
+        for (key, old_core) in &previous_owners {
+            let Some(owner) = self.owner.get(key).filter(|owner| *owner != old_core) else { continue };
+            let shard = &self.shards[owner];
+            let mut state = shard.inner.state.borrow_mut();
+            let Some(slot) = state.slot(*key) else { continue };
+            let Some(partition) = state.partition(slot) else { continue };
+            leaving.entry(*old_core).or_default().push(partition.to_state());
+            partition.generation += 1;
+        }
+        // The header that marks frames as abandoned may be set aside, fail or be unreadable at the next start. So skip
+        // enough sequence numbers to cover all such frames: each is in a file whose first sequence number is known.
+        let skips = self.has_abandoned_frames || !self.corrupt_files.is_empty();
+        let skipped = if skips { self.frames_max } else { 0 };
+        let next = self.sequence_max + skipped + 1;
+        // Skip one incarnation, because frames whose file header was never flushed may still carry it.
+        self.incarnation_max = next_incarnation(self.incarnation_max, 0);
+        for shard in self.shards.values() {
+            let mut state = shard.inner.state.borrow_mut();
+            state.sequence = next;
+            state.journal = JournalState::new(next, self.incarnation_max);
+            shard.inner.durable.set(next - 1);
+        }
+        let moved = !leaving.is_empty();
+        self.checkpoint_all(&leaving).await?;
+        // Overwrite the older checkpoint too if falling back to it would be unsafe. It must not depend on files that
+        // compaction replaced, on a journal file that is set aside, or on a frame that is abandoned or lacks its
+        // extents, because the next journal file implies that all frames before its first are durable. Nor may it
+        // expose a partition state newer than the one from which that partition now continues on another core.
+        let torn = self.sequence_reached < self.sequence_max || self.report.extents_torn > 0;
+        if moved || torn || self.has_orphaned_states || !self.swaps.is_empty() || skips {
+            self.checkpoint_all(&leaving).await?;
+        }
+        if moved {
+            self.checkpoint_all(&FxHashMap::default()).await?;
+        }
+        for file in &self.swaps {
+            self.disk.remove(file).await?;
+            if let Some(dir) = file.parent() {
+                self.disk.sync_dir(&dir).await?;
+            }
+        }
+        for core in self.removed_cores() {
+            let generation = self.old_checkpoints[&core].generation;
+            removed_cores::write_empty_checkpoints(&self.disk, core, generation, next, self.incarnation_max)
+                .await?;
+        }
+        for file in &self.corrupt_files {
+            let Some(dir) = file.parent() else { continue };
+            self.disk.rename(file, &set_aside_name(file)).await?;
+            self.disk.sync_dir(&dir).await?;
+        }
+        for core in self.removed_cores().filter(|core| !self.has_set_aside_files(*core)) {
+            removed_cores::remove(&self.disk, core).await?;
+        }
+        Ok(())
+    }
+
+    /// The cores that have a directory but are no longer in use.
+    fn removed_cores(&self) -> impl Iterator<Item = CoreId> {
+        self.old_checkpoints.keys().copied().filter(|core| !self.shards.contains_key(core))
+    }
+
+    /// Whether a core's directory must be kept because it contains a journal file that was set aside.
+    fn has_set_aside_files(&self, core: CoreId) -> bool {
+        self.cores_with_corrupt_files.contains(&core)
+            || self.corrupt_files.iter().any(|file| file.parent() == Some(FileName::core_dir(core)))
+    }
+
+    /// Writes a checkpoint for every core, including the partitions that are `leaving` it.
+    async fn checkpoint_all(&self, leaving: &FxHashMap<CoreId, Vec<PartitionState>>) -> DiskResult<()> {
+        for shard in self.shards.values() {
+            let leaving = leaving.get(&shard.inner.core).map_or(&[][..], Vec::as_slice);
+            shard.checkpoint_with(leaving).await?;
+        }
+        Ok(())
+    }
+}
+
+impl<D: Disk> Shard<D> {
+    /// Writes a checkpoint of all partitions that depends on no core's journal. `leaving` lists moved partitions, which
+    /// are included until their new core's checkpoint is durable.
+    pub(crate) async fn checkpoint_with(&self, leaving: &[PartitionState]) -> DiskResult<()> {
+        self.inner.disk.make_dir(&FileName::core_dir(self.inner.core)).await?;
+        let mut out = Vec::new();
+        format::begin(&mut out);
+        let mut count = leaving.len() as u32;
+        for state in leaving {
+            format::add(&mut out, state);
+        }
+        let mut watermarks = Vec::new();
+        for partition in self.inner.state.borrow().partitions.iter().flatten() {
+            format::add(&mut out, &partition.to_state());
+            watermarks.extend(partition.high_watermark_entry());
+            count += 1;
+        }
+        self.inner.state.borrow_mut().checkpoints.high_watermarks = watermarks;
+        self.finish_checkpoint(out, count, self.inner.durable.get()).await
+    }
+}

@@ -1,0 +1,67 @@
+//! Checks whether every partition is stored in the checkpoint and journal of the core that now owns it.
+//!
+//! Records not yet in a segment exist only in the journal of the core that appended them. Before serving clients, each
+//! start writes a checkpoint per core that lists all its partitions, even empty ones. So a partition is either in a
+//! checkpoint or was created later. In the second case it is on its original core, unless the metadata has moved it.
+
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
+
+use super::error::{LossPolicy, RecoveryError};
+use crate::base::{CoreId, PartitionKey};
+use crate::io::{Disk, FileName};
+use crate::partition::assignment::HostedPartition;
+use crate::shard::checkpoint::newest::{NewestCheckpoint, newest};
+
+/// Reads the newest valid checkpoint of every core that has a directory.
+///
+/// # Errors
+/// See [`RecoveryError`].
+pub(super) async fn read_checkpoints<D: Disk>(
+    disk: &D,
+    policy: LossPolicy,
+) -> Result<BTreeMap<CoreId, NewestCheckpoint>, RecoveryError> {
+    let mut found = BTreeMap::new();
+    for entry in disk.list(&FileName::new("cores")).await? {
+        if let Ok(number) = entry.name.base().parse()
+            && entry.is_dir
+        {
+            found.insert(CoreId(number), newest(disk, CoreId(number), policy).await?);
+        }
+    }
+    Ok(found)
+}
+
+/// Whether each core's checkpoint and journal contain all of its own partitions and no others. `never_moved` returns
+/// whether a partition is still on the core where it was created.
+pub(super) fn can_recover_independently(
+    checkpoints: &BTreeMap<CoreId, NewestCheckpoint>,
+    hosted: &[HostedPartition],
+    cores: u16,
+    never_moved: impl Fn(PartitionKey) -> bool,
+) -> bool {
+    // The first start.
+    if checkpoints.is_empty() {
+        return true;
+    }
+    if !checkpoints.keys().copied().eq((0..cores).map(CoreId)) {
+        return false;
+    }
+    let mut owners: FxHashMap<PartitionKey, CoreId> = FxHashMap::default();
+    for (&core, newest) in checkpoints {
+        // An older checkpoint may list partitions that have since moved.
+        let Some(checkpoint) = newest.checkpoint.as_ref().filter(|_| !newest.may_be_older) else {
+            return false;
+        };
+        for partition in &checkpoint.partitions {
+            if owners.insert(partition.key, core).is_some() {
+                return false;
+            }
+        }
+    }
+    hosted.iter().all(|partition| match owners.get(&partition.key) {
+        Some(core) => *core == partition.core,
+        None => never_moved(partition.key),
+    })
+}
