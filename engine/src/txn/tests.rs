@@ -102,8 +102,8 @@ impl Harness {
     fn init(&mut self, expected: Option<ProducerIdAndEpoch>) -> TxnResponse {
         let operation = |new_producer_id| TxnOperation::InitProducerId {
             timeout_ms: TIMEOUT_MS,
-            known: expected,
-            fresh: new_producer_id,
+            expected,
+            new_producer_id,
         };
         let token = self.submit(operation(None));
         match self.responses.remove(&token) {
@@ -122,17 +122,13 @@ impl Harness {
 
     fn add(&mut self, producer: ProducerIdAndEpoch, partition: i32, bump_epoch: bool) -> TxnResponse {
         let partitions = vec![("t".to_owned(), partition)];
-        let token = self.submit(TxnOperation::AddPartitions { producer, partitions, bumps: bump_epoch });
+        let token = self.submit(TxnOperation::AddPartitions { producer, partitions, bump_epoch });
         self.take_response(token)
     }
 
     fn end(&mut self, producer: ProducerIdAndEpoch, committed: bool, bump_epoch: bool) -> TxnResponse {
-        let operation = |new_producer_id| TxnOperation::EndTxn {
-            producer,
-            committed,
-            bumps: bump_epoch,
-            fresh: new_producer_id,
-        };
+        let operation =
+            |new_producer_id| TxnOperation::EndTxn { producer, committed, bump_epoch, new_producer_id };
         let token = self.submit(operation(None));
         match self.take_response(token) {
             Err(TransactionError::NeedsProducerId) => {
@@ -184,7 +180,7 @@ fn next_transaction_waits_for_all_markers() {
     assert_eq!(harness.end(producer, true, false), Ok(producer));
     assert_eq!(harness.state(), TxnState::PrepareCommit);
     let partitions = vec![("t".to_owned(), 5)];
-    let queued = harness.submit(TxnOperation::AddPartitions { producer, partitions, bumps: false });
+    let queued = harness.submit(TxnOperation::AddPartitions { producer, partitions, bump_epoch: false });
     assert!(!harness.responses.contains_key(&queued));
     let expected = TxnMarkers {
         transactional_id: ID.to_owned(),
@@ -272,8 +268,11 @@ fn queued_request_times_out_while_markers_are_pending() {
     let producer = harness.init(None).unwrap();
     harness.add(producer, 0, false).unwrap();
     harness.end(producer, true, false).unwrap();
-    let token =
-        harness.submit(TxnOperation::InitProducerId { timeout_ms: TIMEOUT_MS, known: None, fresh: None });
+    let token = harness.submit(TxnOperation::InitProducerId {
+        timeout_ms: TIMEOUT_MS,
+        expected: None,
+        new_producer_id: None,
+    });
     harness.advance_time(Duration::from_millis(900));
     assert!(harness.responses.is_empty());
     harness.advance_time(Duration::from_millis(200));
@@ -363,7 +362,12 @@ fn who_can_write_nothing_down_neither_refuses_nor_confirms() {
     assert_eq!(harness.end(producer, true, false), Ok(producer));
     harness.write_markers();
     harness.hold_appends = true;
-    let end = |producer, committed| TxnOperation::EndTxn { producer, committed, bumps: false, fresh: None };
+    let end = |producer, committed| TxnOperation::EndTxn {
+        producer,
+        committed,
+        bump_epoch: false,
+        new_producer_id: None,
+    };
     let (retry, other) = (end(producer, true), end(next(producer), true));
     for (operation, expected) in [(retry, Ok(producer)), (other, Err(TransactionError::ProducerFenced))] {
         let token = harness.submit(operation.clone());
@@ -380,7 +384,8 @@ fn who_can_write_nothing_down_neither_refuses_nor_confirms() {
 fn failed_append_leaves_the_state_unchanged() {
     let mut harness = Harness::new();
     harness.hold_appends = true;
-    let operation = TxnOperation::InitProducerId { timeout_ms: TIMEOUT_MS, known: None, fresh: Some(5) };
+    let operation =
+        TxnOperation::InitProducerId { timeout_ms: TIMEOUT_MS, expected: None, new_producer_id: Some(5) };
     let first = harness.submit(operation.clone());
     let second = harness.submit(operation);
     harness.complete_append(Err(TransactionError::NotCoordinator));
@@ -397,9 +402,9 @@ fn idle_ids_expire_unless_a_transaction_is_open() {
     let partitions = vec![("t".to_owned(), 0)];
     harness.submit_for(
         "open",
-        TxnOperation::InitProducerId { timeout_ms: 900_000, known: None, fresh: Some(9) },
+        TxnOperation::InitProducerId { timeout_ms: 900_000, expected: None, new_producer_id: Some(9) },
     );
-    harness.submit_for("open", TxnOperation::AddPartitions { producer: open, partitions, bumps: true });
+    harness.submit_for("open", TxnOperation::AddPartitions { producer: open, partitions, bump_epoch: true });
     harness.now_ms += 8 * 24 * 3600 * 1000;
     harness.step(TxnCoordinator::expire);
     assert_eq!(harness.coordinator.list().map(|(id, _)| id).collect::<Vec<_>>(), ["open"]);
@@ -444,25 +449,21 @@ fn whatever_happens_a_transaction_ends_once_and_as_it_was_decided() {
             harness.new_producer_id += 1;
             let (new_producer_id, bump_epoch) = (Some(harness.new_producer_id), rng.below(2) == 0);
             let operation = match rng.below(10) {
-                0 => TxnOperation::InitProducerId {
-                    timeout_ms: TIMEOUT_MS,
-                    known: None,
-                    fresh: new_producer_id,
-                },
+                0 => TxnOperation::InitProducerId { timeout_ms: TIMEOUT_MS, expected: None, new_producer_id },
                 1 => TxnOperation::InitProducerId {
                     timeout_ms: TIMEOUT_MS,
-                    known: Some(producer),
-                    fresh: new_producer_id,
+                    expected: Some(producer),
+                    new_producer_id,
                 },
                 2..=5 => {
                     let partitions = vec![("t".to_owned(), rng.below(3) as i32)];
-                    TxnOperation::AddPartitions { producer, partitions, bumps: bump_epoch }
+                    TxnOperation::AddPartitions { producer, partitions, bump_epoch }
                 }
                 _ => TxnOperation::EndTxn {
                     producer,
                     committed: rng.below(2) == 0,
-                    bumps: bump_epoch,
-                    fresh: new_producer_id,
+                    bump_epoch,
+                    new_producer_id,
                 },
             };
             harness.submit_for(&id, operation);

@@ -108,7 +108,7 @@ impl StandIn {
     /// It has the metadata up to there, and asks for more from now on.
     pub(super) fn follow(&self, after: Position) {
         self.known.set(Some(after));
-        self.say(CoreId(0), RpcMessage::FetchMetadata { question: after.index, after });
+        self.say(CoreId(0), RpcMessage::FetchMetadata { request_id: after.index, after });
     }
 
     /// Its process ends, and so its connections.
@@ -163,7 +163,7 @@ impl StandIn {
             let frame = match (word, probe_at.since(runtime.monotonic())) {
                 (Some(word), _) => {
                     number += 1;
-                    PeerFrame::Part { place: PartHeader { number, is_last: true }, bytes: &word.encode() }
+                    PeerFrame::Part { header: PartHeader { number, is_last: true }, bytes: &word.encode() }
                         .encode()
                 }
                 (None, Duration::ZERO) => {
@@ -232,7 +232,7 @@ impl StandIn {
             }
             RpcMessage::QueryLogs { request_id: question, keys } => {
                 let reaches = keys.into_iter().map(|key| (key, (LeaderEpoch(-1), Offset::ZERO))).collect();
-                self.say(core, RpcMessage::LogEnds { question, reaches });
+                self.say(core, RpcMessage::LogEnds { request_id: question, log_ends: reaches });
             }
             RpcMessage::FetchMetadataResponse { committed, .. } => {
                 self.shared.count(|traffic| {

@@ -6,7 +6,7 @@ mod audit;
 mod elections;
 #[path = "cluster/failover.rs"]
 mod failover;
-#[path = "cluster/bootstrap.rs"]
+#[path = "cluster/founding.rs"]
 mod founding;
 
 use std::time::Duration;

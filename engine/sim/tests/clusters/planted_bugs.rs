@@ -146,7 +146,13 @@ fn a_response_from_before_a_reconnect_does_not_raise_the_high_watermark() {
         let probe = state.next_request(follower).expect("the follower is probed");
         state.record_sent(follower, &probe, end);
         state.reprobe((follower, CoreId(0)));
-        state.handle_response(follower, (probe.attempt, ReplicateResult::Appended(end)), |_, _| None, Offset::ZERO, now);
+        state.handle_response(
+            follower,
+            (probe.attempt, ReplicateResult::Appended(end)),
+            |_, _| None,
+            Offset::ZERO,
+            now,
+        );
         state.advance_high_watermark().is_none()
     });
 }

@@ -177,8 +177,9 @@ fn followers_are_sent_records_from_where_they_lie() {
         assert!(cluster.produce("orders", &"o".repeat(16_000)).is_some());
     }
     let cores = cluster.nodes.iter().flatten().flat_map(|node| node.cores.iter());
-    let (lent, copied) =
-        cores.map(|core| core.replicas.replicated_bytes()).fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
+    let (lent, copied) = cores
+        .map(|core| core.replicas.replicated_bytes())
+        .fold((0, 0), |sum, p| (sum.0 + p.lent, sum.1 + p.copied));
     // Of a batch that lies in two buffers one part may be short.
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
 }

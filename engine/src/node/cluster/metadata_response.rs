@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(
             read,
             Ok(RpcMessage::FetchMetadataResponse {
-                question: 5,
+                request_id: 5,
                 leader: None,
                 voters: Vec::new(),
                 committed

@@ -380,7 +380,7 @@ mod tests {
         let entry = EncodedEntry { position: base, records: encode_records(&records) };
         let (leader, voters) = (Some(NodeId(2)), vec![NodeId(1), NodeId(2)]);
         let fetched = |committed| RpcMessage::FetchMetadataResponse {
-            question: 5,
+            request_id: 5,
             leader,
             voters: voters.clone(),
             committed,
@@ -399,36 +399,36 @@ mod tests {
             transaction_version: 2,
         };
         let mut messages = vec![
-            RpcMessage::DescribeQuorum { question: 6 },
+            RpcMessage::DescribeQuorum { request_id: 6 },
             RpcMessage::Progress(MetadataProgress {
                 node: NodeId(2),
                 incarnation: Uuid::from_u128(3),
                 index: 7,
             }),
             RpcMessage::Diverged { index: 7 },
-            RpcMessage::DescribeQuorumResponse { question: 6, quorum },
-            RpcMessage::Propose { question: 3, base, records },
+            RpcMessage::DescribeQuorumResponse { request_id: 6, quorum },
+            RpcMessage::Propose { request_id: 3, base, records },
             RpcMessage::Repair(repair),
-            RpcMessage::QueryLogs { question: 8, keys: vec![key, key] },
-            RpcMessage::LogEnds { question: 8, reaches: vec![(key, (LeaderEpoch(3), Offset(9)))] },
+            RpcMessage::QueryLogs { request_id: 8, keys: vec![key, key] },
+            RpcMessage::LogEnds { request_id: 8, log_ends: vec![(key, (LeaderEpoch(3), Offset(9)))] },
             RpcMessage::AnnounceAddress(Address { host: "one".into(), port: 9094 }),
-            RpcMessage::VerifyTxn { question: 9, confirm: request },
+            RpcMessage::VerifyTxn { request_id: 9, request },
             RpcMessage::VerifyTxnResponse {
-                question: 9,
-                confirmed: VerifyTxnResponse::refused(ErrorCode::ProducerFenced, 2),
+                request_id: 9,
+                response: VerifyTxnResponse::refused(ErrorCode::ProducerFenced, 2),
             },
-            RpcMessage::WriteMarkers { question: 9, marker, keys: vec![key] },
+            RpcMessage::WriteMarkers { request_id: 9, marker, keys: vec![key] },
             RpcMessage::WriteMarkersResponse {
-                question: 9,
-                marked: vec![(key, ErrorCode::NotLeaderOrFollower)],
+                request_id: 9,
+                results: vec![(key, ErrorCode::NotLeaderOrFollower)],
             },
             RpcMessage::Audit(vec![AuditEvent { time_ms: 7, json: "{}".to_owned() }]),
-            RpcMessage::FetchMetadata { question: 5, after: base },
+            RpcMessage::FetchMetadata { request_id: 5, after: base },
             RpcMessage::Candidacy { may_vote: true, end: 7 },
             fetched(CommittedMetadata::Entries(vec![entry.clone(), entry])),
         ];
         messages.extend([false, true].map(|is_slow| RpcMessage::DiskProblem { is_slow }));
-        messages.extend(verdicts.map(|verdict| RpcMessage::ProposeResponse { question: 4, verdict }));
+        messages.extend(verdicts.map(|verdict| RpcMessage::ProposeResponse { request_id: 4, verdict }));
         for message in messages {
             let bytes = message.encode();
             assert_eq!(RpcMessage::decode(&bytes), Ok(message.clone()));

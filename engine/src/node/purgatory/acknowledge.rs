@@ -151,8 +151,7 @@ impl<R: Runtime> Core<R> {
             drop(queue);
             let next = next.map(|waiting| (waiting, AckErrors::new()));
             let next = next.or_else(|| self.purgatory.borrow_mut().next_completed());
-            let Some((UnackedProduce { ticket, appended_at, completion: mut completion }, errors)) = next
-            else {
+            let Some((UnackedProduce { ticket, appended_at, mut completion }, errors)) = next else {
                 self.record_frame_latency(None);
                 return false;
             };
