@@ -20,6 +20,8 @@ pub enum Role {
 pub struct HostedPartition {
     /// The topic id and partition index.
     pub key: PartitionKey,
+    /// The name of the topic, for log lines.
+    pub topic_name: String,
     /// The core that owns the partition.
     pub core: CoreId,
     /// The partition's current leader epoch.

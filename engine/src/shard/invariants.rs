@@ -1,6 +1,6 @@
 //! Invariants of a shard that hold at every await point.
 
-use super::state::{Inner, Shard, State};
+use super::components::Shard;
 use crate::io::Disk;
 
 impl<D: Disk> Shard<D> {
@@ -10,36 +10,32 @@ impl<D: Disk> Shard<D> {
     /// # Panics
     /// Panics if an invariant is violated.
     pub fn check(&self, turn: usize) {
-        let state = self.inner.state.borrow();
-        self.inner.check(&state);
-        if let Some(Some(partition)) = state.partitions.get(turn % state.partitions.len().max(1)) {
-            partition.check();
-            assert!(
-                state.segments.any_dropped || !partition.writes_lost,
-                "{} lost data in a failed flush, but the shard-wide flag is not set",
-                partition.key
-            );
-            assert!(
-                state.had_unhealthy_partitions || !partition.is_unhealthy(),
-                "{} is unhealthy, but the shard-wide flag is not set",
-                partition.key
-            );
+        self.check_components();
+        let table = self.inner.table.borrow();
+        if let Some(Some(partition)) = table.slots().get(turn % table.slots().len().max(1)) {
+            self.inner.table.check_partition(partition);
+            self.inner.writer.check_partition(partition);
+            self.inner.quiescer.check_partition(partition);
         }
     }
-}
 
-impl<D: Disk> Inner<D> {
-    /// Checks the shard-wide invariants, in time independent of the number of partitions.
-    pub(super) fn check(&self, state: &State<D>) {
-        let (durable, next) = (self.durable.get(), state.sequence);
-        assert!(durable < next, "durable frame {durable} must precede open frame {next}");
-        assert!(
-            state.journal.flush_mark() < next,
-            "flushed frame {} must precede open frame {next}",
-            state.journal.flush_mark()
-        );
-        assert!(state.by_key.len() <= state.partitions.len(), "every partition must have a slot");
-        assert!(state.segments.dirty_count() <= state.partitions.len(), "duplicate entry in the dirty queue");
-        assert!(!self.is_offline() || self.offline.error().is_some(), "an offline shard must have an error");
+    /// Checks the shard-wide invariants, without scanning the partitions.
+    pub(super) fn check_components(&self) {
+        self.inner.clock.check();
+        self.inner.health.check();
+        self.inner.table.check();
+        self.inner.space.check();
+        self.inner.buffer.check();
+        self.inner.journal.check();
+        self.inner.recycler.check();
+        self.inner.files.check();
+        self.inner.segment_reader.check();
+        self.inner.reader.check();
+        self.inner.committer.check();
+        self.inner.appender.check();
+        self.inner.checkpointer.check();
+        self.inner.cleaner.check();
+        self.inner.scrubber.check();
+        self.inner.copier.check();
     }
 }

@@ -19,98 +19,145 @@
 //!   only copy of acknowledged data is never overwritten.
 //! - A journal file is reused only after a checkpoint covers all its frames.
 //!
-//! Background tasks are `async` over [`crate::io::Disk`]. They never hold a borrow of the state across an await.
+//! Background tasks are `async` over [`crate::io::Disk`]. They never hold a `RefCell` borrow across an await.
 //!
-//! | module | responsibility |
+//! # Components
+//!
+//! Each component has one folder, and its fields are private to that folder. A component calls only components
+//! listed before it, and wakes later ones through the signals in `env`. A produced batch passes through `Appender`,
+//! `Journal`, `Committer`, `WriteBuffer`, `SegmentWriter` and `Checkpointer`, in that order.
+//!
+//! | Folder | Component | Purpose |
+//! |---|---|---|
+//! | `clock` | `ShardClock` | Keeps the shard's current time and detects wall clock jumps |
+//! | `health` | `Health` | Tracks whether the shard is online, offline after a disk failure, or shutting down |
+//! | `table` | `PartitionTable` | Holds the partitions of one core, indexed by key and by slot |
+//! | `space` | `SpaceMonitor` | Tracks free disk space and decides which writes it allows |
+//! | `buffer` | `WriteBuffer` | Manages the acknowledged batches that are still in memory |
+//! | `journal` | `Journal` | The write-ahead log that all partitions of a core share |
+//! | `recycler` | `FileRecycler` | Disposes of deleted segment files, by reusing them or by reclaiming their space gradually |
+//! | `files` | `SegmentFiles` | Opens, caches and flushes segment and index files within the core's descriptor limit |
+//! | `segment_reader` | `SegmentReader` | Reads bytes and index entries from segment files, with a page cache and read-ahead |
+//! | `verifier` | `SegmentVerifier` | Verifies the batches of a segment and quarantines corrupt ranges |
+//! | `reader` | `LogReader` | Serves fetches and offset lookups, from memory if possible and otherwise from segments |
+//! | `writer` | `SegmentWriter` | Copies acknowledged batches to their segments, rolls segments and handles their I/O errors |
+//! | `commit` | `Committer` | Runs the group commit, which writes and flushes sealed frames and their extents |
+//! | `append` | `Appender` | Checks batches against producer state, assigns their offsets and adds them to the open frame |
+//! | `checkpoint` | `Checkpointer` | Records the state of all partitions in checkpoints, so that older journal files can be reused |
+//! | `cleaner` | `Cleaner` | Compacts the closed segments of topics with `cleanup.policy=compact` |
+//! | `scrubber` | `Scrubber` | Searches segments for corruption in the background, and repairs it with data from other replicas |
+//! | `quiesce` | `Quiescer` | Pauses a partition and flushes its records, before a truncation, a segment copy or a move |
+//! | `truncation` | `Truncator` | Truncates or discards a partition's log, and journals the resulting state |
+//! | `copier` | `SegmentCopier` | Writes a leader's closed segments directly to a lagging follower's files |
+//! | `retention` | `Retention` | Advances log start offsets and deletes old segments, by time, by size or on request |
+//! | `replica_log` | `ReplicaLog` | The storage interface for replication: roles, high watermarks, leader reads and follower appends |
+//! | `host` | `PartitionHost` | Adds partitions to the shard, removes them, and moves them between cores |
+//!
+//! # Other modules
+//!
+//! | File | Purpose |
 //! |---|---|
-//! | `state` | in-memory state, and the signals between tasks |
-//! | `settings` | shard configuration |
-//! | `open`, `close` | startup and clean shutdown |
-//! | `hosting` | creating, reconfiguring and deleting partitions |
-//! | `tasks` | starting the background tasks |
-//! | `quiesce` | pausing a partition and journaling its full state |
-//! | `truncate` | log truncation |
-//! | `committed` | which records of a replica are known to have been committed |
-//! | `replicate` | leader-side reads and follower-side appends for replication |
-//! | `segment_copy` | copying closed segments from the leader, bypassing the journal |
-//! | `tombstones` | which tombstones and transaction markers other replicas still need |
-//! | `hand_over` | moving a partition to another core |
-//! | `append`, `large` | adding validated batches to the open frame |
-//! | `producers` | limits on producer state |
-//! | `storage_refusals` | the error for batches that follow a storage error |
-//! | `ticket`, `changes` | waiting for durability, and notifying delayed requests |
-//! | `journal` | group commit and journal files |
-//! | `segments` | writing and deleting segment files |
-//! | `checkpoint` | checkpoints, which free journal files |
-//! | `reads` | the read path |
-//! | `cleaner` | log compaction |
-//! | `damage` | detecting and repairing corruption |
-//! | `health` | disk failures, free space and clock checks |
-//! | `recovery` | recovery at startup |
-//! | `invariants` | invariant checks |
-//! | `transactions` | transaction verification and markers |
-//! | `transfer` | multi-buffer writes |
+//! | `api` | Accessors for the components, and shortcuts to the most common operations |
+//! | `close` | Clean shutdown: drains the journal and truncates every segment and index file to its exact length |
+//! | `components` | Constructs and connects the components of a shard |
+//! | `counters` | The counters and gauges of a shard |
+//! | `env` | The environment that every component runs in: the disk, the settings, the signals and the counters |
+//! | `fetched` | Results and errors of partition reads |
+//! | `invariants` | Invariants of a shard that hold at every await point |
+//! | `open` | Opens a recovered shard and advances its clock |
+//! | `replicated_batch` | Validates the offsets of batches from a leader, and fills the gaps that compaction left between them |
+//! | `settings` | The inputs for building a shard: its settings and its checkpointed state |
+//! | `stats` | Collects the counters and gauges of all components |
+//! | `tasks` | Starts a shard's background tasks |
+//! | `transfer` | Helpers for writing several buffers to consecutive file positions without allocating, and for yielding |
+//! | `recovery` | Rebuilds a shard from its checkpoints and journal at startup |
 
+mod api;
 mod append;
-mod changes;
+mod buffer;
 mod checkpoint;
 mod cleaner;
+mod clock;
 mod close;
-mod committed;
-mod damage;
-mod hand_over;
+mod commit;
+mod components;
+mod copier;
+mod counters;
+mod env;
+mod fetched;
+mod files;
 mod health;
-mod hosting;
+mod host;
 mod invariants;
 mod journal;
-mod large;
 mod open;
-mod producers;
 mod quiesce;
-mod reads;
+mod reader;
 mod recovery;
-mod replicate;
-mod segment_copy;
-mod segments;
+mod recycler;
+mod replica_log;
+mod replicated_batch;
+mod retention;
+mod scrubber;
+mod segment_reader;
 mod settings;
-mod state;
-mod storage_refusals;
+mod space;
+mod stats;
+mod table;
 mod tasks;
-mod ticket;
-mod tombstones;
-mod transactions;
 mod transfer;
-mod truncate;
+mod truncation;
+mod verifier;
+mod writer;
 
-pub use append::{AppendError, Appended};
+pub use append::batch::{AppendError, Appended};
+pub use append::state::Appender;
+pub use append::transactions::{Marker, OpenTransaction};
+pub use buffer::state::WriteBuffer;
 pub use checkpoint::decode_error::CheckpointDecodeError;
 pub use checkpoint::format::Checkpoint;
-pub use damage::quarantine::KnownCorruption;
-pub use damage::repair::RepairError;
-pub use damage::scrub::ScrubReport;
-pub use damage::scrub_state::ScrubLimits;
-pub use hand_over::{PartitionHandover, QuiescedPartition};
-pub use health::counters::{LogStats, ShardStats};
-pub use health::space::{AppendPurpose, CRITICAL_FREE_BYTES, NO_SPACE_BACKOFF, SpaceLevel, SpaceLimits};
-pub use hosting::WithdrawnReplica;
-pub use journal::extents::read_extent_blocks;
+pub use checkpoint::state::Checkpointer;
+pub use cleaner::state::Cleaner;
+pub use clock::state::ShardClock;
+pub use commit::extents::read_extent_blocks;
+pub use commit::state::Committer;
+pub use components::Shard;
+pub use copier::copy::SegmentCopyError;
+pub use copier::state::SegmentCopier;
+pub use counters::{LogStats, ShardStats};
+pub use fetched::{FetchError, FetchedBatches, Isolation, LogBounds, MemoryRead};
+pub use files::state::SegmentFiles;
+pub use health::state::Health;
+pub use host::hand_over::{PartitionHandover, QuiescedPartition};
+pub use host::hosting::WithdrawnReplica;
+pub use host::state::PartitionHost;
 pub use journal::frame_times::{FRAMES_KEPT, FrameTimes};
-pub use producers::PRODUCERS_PER_CORE_MAX;
-pub use quiesce::QuiesceError;
-pub use reads::fetched::{FetchError, FetchedBatches, Isolation, LogBounds, MemoryRead};
-pub use reads::history::ProducerView;
-pub use reads::load::LogLoader;
-pub use reads::peek::{PeekPosition, PeekResult};
-pub use reads::times::TimedOffset;
+pub use journal::state::Journal;
+pub use journal::ticket::{Offline, Ticket};
+pub use quiesce::pause::QuiesceError;
+pub use reader::history::ProducerView;
+pub use reader::load::LogLoader;
+pub use reader::peek::{PeekPosition, PeekResult};
+pub use reader::state::LogReader;
+pub use reader::times::TimedOffset;
 pub use recovery::error::{LossPolicy, RecoveryError};
 pub use recovery::recover::{CoreJournal, prepare_recovery, recover};
 pub use recovery::replay::{CheckpointCoverage, FrameReader, ReadFrame, ReplayEnd};
 pub use recovery::report::RecoveryReport;
-pub use replicate::ReplicaOffsets;
-pub use segment_copy::SegmentCopyError;
-pub use segments::delete_records::{DeleteRecords, DeleteRecordsError};
+pub use recycler::state::FileRecycler;
+pub use replica_log::replicate::ReplicaOffsets;
+pub use replica_log::state::ReplicaLog;
+pub use retention::delete_records::{DeleteRecords, DeleteRecordsError};
+pub use retention::state::Retention;
+pub use scrubber::repair::RepairError;
+pub use scrubber::scrub::ScrubReport;
+pub use scrubber::state::{ScrubLimits, Scrubber};
 pub use settings::{ADOPTED_BYTES_MIN, ShardSettings};
-pub use state::Shard;
-pub use ticket::{Offline, Ticket};
-pub use transactions::{Marker, OpenTransaction};
-pub use truncate::TruncateError;
+pub use space::admission::{AppendPurpose, CRITICAL_FREE_BYTES, NO_SPACE_BACKOFF, SpaceLevel, SpaceLimits};
+pub use space::state::SpaceMonitor;
+pub use table::producers::PRODUCERS_PER_CORE_MAX;
+pub use table::state::PartitionTable;
+pub use truncation::state::Truncator;
+pub use truncation::truncate::TruncateError;
+pub use verifier::quarantine::KnownCorruption;
+pub use verifier::state::SegmentVerifier;

@@ -2,16 +2,13 @@
 
 use std::rc::Rc;
 
+use super::components::Shard;
+use super::counters::ShardStats;
+use super::scrubber::state::ScrubLimits;
 use super::settings::ShardSettings;
-use super::state::Shard;
 use crate::base::Now;
-use crate::config::CleanerSettings;
 use crate::io::{Disk, DiskResult, FileName};
 use crate::journal::JournalFile;
-use crate::shard::damage::scrub_state::{ScrubLimits, ScrubState};
-use crate::shard::health::counters::ShardStats;
-use crate::shard::health::shard_clock::ShardClock;
-use crate::shard::health::state::HealthState;
 
 impl<D: Disk> Shard<D> {
     /// Applies `settings` to a recovered shard and makes it ready to serve. The first journal file is preallocated
@@ -22,104 +19,78 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Panics
     /// Panics if another handle to the shard exists.
-    pub async fn open(mut self, settings: ShardSettings, now: Now) -> DiskResult<Shard<D>> {
+    pub async fn open(self, settings: ShardSettings, now: Now) -> DiskResult<Shard<D>> {
         self.reset_after_recovery(settings, now);
-        self.load_saved_time(now).await;
+        self.inner.clock.load_saved_time(now).await;
         self.open_journals().await?;
         Ok(self)
     }
 
     /// Applies the settings and resets the counters and open files left by recovery. Partition data is kept.
-    fn reset_after_recovery(&mut self, settings: ShardSettings, now: Now) {
-        let inner = Rc::get_mut(&mut self.inner).expect("a shard has only one handle before it is opened");
-        inner.now.set(now);
-        inner.clock = ShardClock::new(now);
-        inner.scrub = ScrubState::new(ScrubLimits {
+    fn reset_after_recovery(&self, settings: ShardSettings, now: Now) {
+        assert!(Rc::strong_count(&self.inner) == 1, "a shard has only one handle before it is opened");
+        self.inner.clock.set_now(now);
+        self.inner.clock.restart(now);
+        self.inner.scrubber.set_scrub_limits(ScrubLimits {
             bytes_per_second: settings.scrub_bytes_per_second,
             interval_ms: settings.scrub_interval_ms,
         });
-        inner.producer_expiration_ms.set(settings.producer_expiration_ms);
-        inner.retention_check_interval_ms.set(settings.retention_check_interval_ms);
-        let state = inner.state.get_mut();
-        state.stats = ShardStats::default();
-        state.health = HealthState::new(settings.space);
-        state.segments.reset_file_cache(inner.disk.files_max());
-        for partition in state.partitions.iter_mut().flatten() {
-            partition.finish_recovery();
-            state.had_unhealthy_partitions |= partition.is_unhealthy();
-        }
-        inner.settings = settings;
+        self.inner.retention.set_producer_expiration(settings.producer_expiration_ms);
+        self.inner.retention.set_retention_check_interval(settings.retention_check_interval_ms);
+        *self.inner.env.stats() = ShardStats::default();
+        self.inner.space.reset(settings.space);
+        self.inner.files.reset_file_cache(self.inner.env.disk.files_max());
+        self.inner.table.borrow_mut().finish_recovery();
+        self.inner.env.configure(settings);
     }
 
     async fn open_journals(&self) -> DiskResult<()> {
-        let inner = &self.inner;
-        let dir = FileName::core_dir(inner.core);
-        inner.disk.make_dir(&dir).await?;
+        let dir = FileName::core_dir(self.inner.env.core);
+        self.inner.env.disk.make_dir(&dir).await?;
         // A killed process may have left directory entries that are not durable yet.
-        inner.disk.sync_dir(&dir).await?;
-        for entry in inner.disk.list(&dir).await? {
-            let mut state = inner.state.borrow_mut();
+        self.inner.env.disk.sync_dir(&dir).await?;
+        for entry in self.inner.env.disk.list(&dir).await? {
             if let Some(number) = entry.name.base().strip_prefix("free-").and_then(|n| n.parse().ok()) {
-                state.segments.add_free(entry.name, entry.len, number);
+                self.inner.recycler.add_free(entry.name, entry.len, number);
                 continue;
             }
-            if state.segments.enqueue_if_deleted(&entry.name, entry.len) {
+            if self.inner.recycler.enqueue_if_deleted(&entry.name, entry.len) {
                 continue;
             }
             // Never reuse the number of a quarantined journal file: a later quarantine would overwrite that file.
             let base = entry.name.base();
             let name = base.strip_prefix("damaged-").unwrap_or(base);
             let Some(number) = crate::journal::file_number(name) else { continue };
-            state.journal.reserve_file_number(number);
+            self.inner.journal.reserve_file_number(number);
             if name != base {
                 continue;
             }
-            if entry.len >= inner.settings.journal_bytes_first {
-                state.journal.reuse(JournalFile { number, bytes: entry.len }, inner.settings.journal_files);
+            if entry.len >= self.inner.env.settings().journal_bytes_first {
+                self.inner
+                    .journal
+                    .reuse(JournalFile { number, bytes: entry.len }, self.inner.env.settings().journal_files);
             }
         }
-        if !inner.state.borrow().journal.has_free() {
-            self.prepare_journal(inner.settings.journal_bytes_first).await?;
+        if !self.inner.journal.has_free() {
+            self.inner.journal.prepare_journal(self.inner.env.settings().journal_bytes_first).await?;
         }
         Ok(())
-    }
-
-    /// Updates `producer.id.expiration.ms`.
-    pub fn set_producer_expiration(&self, ms: u64) {
-        self.inner.producer_expiration_ms.set(ms);
-    }
-
-    /// Updates `log.retention.check.interval.ms`.
-    pub fn set_retention_check_interval(&self, ms: u64) {
-        self.inner.retention_check_interval_ms.set(ms);
-    }
-
-    pub(crate) fn retention_check_interval_ms(&self) -> u64 {
-        self.inner.retention_check_interval_ms.get()
-    }
-
-    /// Updates the compaction settings. The limits in `settings` are this core's share of the broker's.
-    pub fn set_cleaner(&self, settings: CleanerSettings) {
-        self.inner.cleaner.set(settings);
     }
 
     /// Advances the shard's clock and triggers periodic work, such as time-based flushes of relaxed topics and retries
     /// of failed segment writes.
     pub fn tick(&self, now: Now) {
-        self.inner.now.set(now);
-        self.watch_clock(now);
-        self.flush_relaxed_if_due(now);
-        self.persist_high_watermarks(now);
-        self.expire_reuse_candidates(now.mono);
-        {
-            let mut state = self.inner.state.borrow_mut();
-            state.retry_offline();
-            state.free_memory_for_read(&self.inner.disk);
-            state.expire_large_batch(self.inner.durable.get(), now);
-            self.inner.check(&state);
-        }
-        self.inner.writer_wakeup.notify();
-        self.inner.capacity_freed.notify();
-        self.inner.ticked.notify();
+        self.inner.clock.set_now(now);
+        self.inner.clock.watch_clock(now);
+        self.inner.journal.flush_relaxed_if_due(now);
+        self.inner.journal.persist_high_watermarks(now);
+        self.inner.recycler.expire_reuse_candidates(now.mono);
+        self.inner.writer.retry_offline();
+        self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
+        self.inner.appender.expire_large_batch(self.inner.journal.durable().0, now);
+        self.check_components();
+        self.inner.env.signals.writer_wakeup.notify();
+        self.inner.env.signals.capacity_freed.notify();
+        self.inner.env.signals.ticked.notify();
     }
 }

@@ -1,10 +1,10 @@
 //! The inputs for building a shard: its settings and its checkpointed state.
 
+use super::space::admission::SpaceLimits;
 use crate::base::CoreId;
 use crate::io::IO_BYTES_MAX;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
-use crate::shard::health::space::SpaceLimits;
 
 /// Limits and tuning parameters for one core's storage.
 #[derive(Clone, Debug)]
@@ -30,17 +30,17 @@ pub struct ShardSettings {
     pub reuse_bytes_min: u64,
     /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
     pub adopted_bytes_min: u32,
-    /// The initial `producer.id.expiration.ms`. See [`Shard::set_producer_expiration`].
+    /// The initial `producer.id.expiration.ms`. See `Retention::set_producer_expiration`.
     pub producer_expiration_ms: u64,
-    /// The initial `log.retention.check.interval.ms`. See [`Shard::set_retention_check_interval`].
+    /// The initial `log.retention.check.interval.ms`. See `Retention::set_retention_check_interval`.
     pub retention_check_interval_ms: u64,
     /// Serve reads only: appends, deletions and retention are disabled.
     pub read_only: bool,
-    /// The initial read rate limit of the segment scrubber; 0 disables scrubbing. See [`Shard::set_scrub`].
+    /// The initial read rate limit of the segment scrubber; 0 disables scrubbing. See `Scrubber::set_scrub_limits`.
     pub scrub_bytes_per_second: u64,
     /// The minimum time between the starts of two scrub passes.
     pub scrub_interval_ms: u64,
-    /// The initial free-space limits. See [`Shard::set_space_limits`].
+    /// The initial free-space limits. See `SpaceMonitor::set_space_limits`.
     pub space: SpaceLimits,
     /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
     pub clock_synchronised: bool,

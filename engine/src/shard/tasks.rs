@@ -4,9 +4,12 @@
 
 use std::time::Duration;
 
-use crate::base::Now;
-use crate::io::{Disk, Runtime};
-use crate::shard::state::Shard;
+use futures_util::future::{join, join4};
+
+use super::components::Shard;
+use super::space::admission::SpaceLevel;
+use crate::base::{CoreId, Now};
+use crate::io::{Disk, DiskResult, Runtime};
 
 /// How often free disk space is checked.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -17,6 +20,29 @@ const RETENTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETENTION_INTERVAL_LOW_SPACE: Duration = Duration::from_secs(5);
 
 impl<D: Disk> Shard<D> {
+    /// Runs [`Shard::refresh_disk_space`], deletes reusable segment files if space is low, and maintains the ballast
+    /// file. Call it a few times a second, never concurrently.
+    ///
+    /// # Errors
+    /// A disk operation failed. The next call retries.
+    pub async fn poll_disk_space(&self, now: Now) -> DiskResult<()> {
+        self.refresh_disk_space(now).await?;
+        if self.inner.space.is_low_on_space() {
+            self.inner.recycler.drop_free_segments();
+        }
+        if self.inner.env.core == CoreId(0) { self.inner.space.maintain_ballast().await } else { Ok(()) }
+    }
+
+    /// Runs segment writing, checkpoints, read-ahead, scrubbing and file deletion until [`Shard::close`]. Spawn it
+    /// once.
+    pub async fn run_writer(&self) {
+        let workers = self.inner.writer.run_segment_workers();
+        let checkpoints =
+            join(self.inner.checkpointer.run_checkpoints(), self.inner.journal.run_journal_preallocator());
+        let maintenance = join(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions());
+        join4(workers, checkpoints, self.inner.segment_reader.run_read_ahead(), maintenance).await;
+    }
+
     /// Starts all background tasks. The shard's clock advances every `tick` (50 to 100 ms), and `before_tick` runs
     /// first so that the caller can pass in process-wide state. Stop the tasks only after [`Shard::close`] returns.
     #[must_use]
@@ -39,7 +65,7 @@ impl<D: Disk> Shard<D> {
     pub fn start_writes<R: Runtime<Disk = D>>(&self, runtime: &R) -> [R::Job; 2] {
         let (commits, writer) = (self.clone(), self.clone());
         [
-            runtime.start(async move { commits.run_commits().await }),
+            runtime.start(async move { commits.inner.committer.run_commits().await }),
             runtime.start(async move { writer.run_writer().await }),
         ]
     }
@@ -48,7 +74,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn start_cleaner<R: Runtime<Disk = D>>(&self, runtime: &R) -> R::Job {
         let cleaner = self.clone();
-        runtime.start(async move { cleaner.run_cleaner().await })
+        runtime.start(async move { cleaner.inner.cleaner.run_cleaner().await })
     }
 
     /// Starts the task that calls [`Shard::tick`]. See [`Shard::start_tasks`] for the parameters.
@@ -65,10 +91,21 @@ impl<D: Disk> Shard<D> {
                 time.beat(tick).await;
                 let now = time.now();
                 before_tick(now);
-                shard.set_suspended_time(time.asleep());
+                shard.inner.clock.set_suspended_time(time.asleep());
                 shard.tick(now);
             }
         })
+    }
+
+    /// Queries the free space and updates the space level.
+    ///
+    /// # Errors
+    /// The file system could not be queried. The previous result stays in effect.
+    pub async fn refresh_disk_space(&self, now: Now) -> DiskResult<SpaceLevel> {
+        self.inner
+            .space
+            .refresh(now, || self.inner.buffer.unwritten_bytes() + self.inner.journal.frame().bytes())
+            .await
     }
 }
 
@@ -76,12 +113,16 @@ impl<D: Disk> Shard<D> {
 async fn run_retention<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: R) {
     let mut last = runtime.monotonic();
     loop {
-        let interval = Duration::from_millis(shard.retention_check_interval_ms());
+        let interval = Duration::from_millis(shard.inner.retention.retention_check_interval_ms());
         runtime.sleep(interval.min(RETENTION_POLL_INTERVAL)).await;
-        let due = if shard.is_low_on_space() { interval.min(RETENTION_INTERVAL_LOW_SPACE) } else { interval };
+        let due = if shard.inner.space.is_low_on_space() {
+            interval.min(RETENTION_INTERVAL_LOW_SPACE)
+        } else {
+            interval
+        };
         let now = runtime.now();
         if now.mono.since(last) >= due {
-            shard.apply_retention(now).await;
+            shard.inner.retention.apply_retention(now).await;
             last = now.mono;
         }
     }
@@ -89,15 +130,15 @@ async fn run_retention<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: 
 
 /// Periodically checks free disk space and clock synchronization, and persists the wall-clock time.
 async fn watch_space<D: Disk, R: Runtime<Disk = D>>(shard: Shard<D>, runtime: R) {
-    let core = shard.inner.core.0;
-    while !shard.has_lost_directory() {
+    let core = shard.inner.env.core.0;
+    while !shard.inner.health.has_lost_directory() {
         if let Err(error) = shard.poll_disk_space(runtime.now()).await {
             tracing::warn!(core, %error, "failed to check free disk space; will retry");
         }
-        if shard.waits_for_clock() && runtime.is_clock_synchronised() {
-            shard.clock_synchronised(runtime.now());
+        if shard.inner.clock.waits_for_clock() && runtime.is_clock_synchronised() {
+            shard.inner.clock.clock_synchronised(runtime.now());
         }
-        if let Err(error) = shard.save_time_if_due(runtime.now()).await {
+        if let Err(error) = shard.inner.clock.save_time_if_due(runtime.now()).await {
             tracing::warn!(core, %error, "failed to persist the wall-clock time");
         }
         runtime.sleep(SPACE_CHECK_INTERVAL).await;

@@ -1,19 +1,17 @@
-//! Checkpoints record the state of a core's partitions and segments, so that older journal files can be reused.
+//! Records the state of all partitions in checkpoints, so that older journal files can be reused.
 //!
-//! | module | responsibility |
+//! | File | Purpose |
 //! |---|---|
-//! | `state` | in-memory checkpoint state |
-//! | `format` | the file format |
-//! | `high_watermarks` | the optional trailer with high watermarks |
-//! | `slot` | the state of each of the two checkpoint files |
-//! | `take` | scheduling and writing checkpoints |
-//! | `newest` | selecting the checkpoint to recover from |
-//! | `decode_error` | diagnosing invalid checkpoints |
+//! | `state` | The `Checkpointer` type, its state and its invariants |
+//! | `decode_error` | Diagnoses why a checkpoint file cannot be decoded |
+//! | `format` | The checkpoint file format |
+//! | `high_watermarks` | The checkpoint trailer that stores the high watermarks of replicated partitions |
+//! | `newest` | Selects which of a core's two checkpoints recovery starts from |
+//! | `take` | Schedules and writes checkpoints |
 
 pub(super) mod decode_error;
 pub(super) mod format;
 pub(super) mod high_watermarks;
 pub(super) mod newest;
-pub(super) mod slot;
 pub(super) mod state;
 pub(super) mod take;

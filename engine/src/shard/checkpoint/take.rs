@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use super::format::{CheckpointHeader, add, begin, file_name, seal};
 use super::high_watermarks;
-use super::slot::CheckpointSlot;
+use super::state::{CheckpointSlot, Checkpointer};
 use crate::base::{Bug, Instant, Site, buggify, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
-use crate::shard::health::offline_state::OfflineCause;
-use crate::shard::state::{Shard, State};
+use crate::partition::stored::PartitionState;
+use crate::shard::health::causes::OfflineCause;
 use crate::shard::transfer::yield_now;
 
 /// The number of partitions captured between yields, about 50 µs of work.
@@ -30,41 +30,40 @@ const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// costs more when the file length changes.
 const FILE_LENGTH_FACTOR_MAX: u64 = 2;
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Checkpointer<D> {
     /// Takes a checkpoint whenever one is due, for example when the journal is half full or a failed journal file can
     /// be released. A failed checkpoint is retried. If the journal is full, the shard is offline until it succeeds.
-    pub(crate) async fn run_checkpoints(&self) {
+    pub(in crate::shard) async fn run_checkpoints(&self) {
         let mut not_before = Instant(0);
         loop {
-            let wait = self.inner.writer_wakeup.wait();
-            if self.inner.closing.get() {
+            let wait = self.env.signals.writer_wakeup.wait();
+            if self.health.is_closing() {
                 return;
             }
-            let now = self.inner.now.get().mono;
-            if now < not_before || !self.checkpoint_due() {
+            let now = self.clock.now().mono;
+            if now < not_before || !self.journal.checkpoint_due() {
                 wait.await;
                 continue;
             }
             match self.take_checkpoint().await {
-                Ok(true) => self.clear_offline_cause(OfflineCause::Checkpoint),
+                Ok(true) => self.health.clear_offline_cause(OfflineCause::Checkpoint),
                 // The attempt notified this task's own signal, so wait for a tick to avoid a busy loop.
                 Ok(false) => {
-                    let error = self.inner.state.borrow().segments.error();
-                    error.iter().for_each(|error| self.go_offline_if_draining(error));
-                    self.inner.ticked.wait().await;
+                    let error = self.writer.error();
+                    error.iter().for_each(|error| self.journal.go_offline_if_draining(error));
+                    self.env.signals.ticked.wait().await;
                 }
-                Err(_) if self.has_lost_directory() => return,
+                Err(_) if self.health.has_lost_directory() => return,
                 Err(error) => {
-                    self.record_if_out_of_space(&error);
+                    self.space.record_if_out_of_space(&error);
                     not_before = now.after(CHECKPOINT_RETRY_INTERVAL);
-                    tracing::error!(core = self.inner.core.0, %error, "checkpoint failed; will retry");
+                    tracing::error!(core = self.env.core.0, %error, "checkpoint failed; will retry");
                     let starved = {
-                        let mut state = self.inner.state.borrow_mut();
-                        state.stats.checkpoints_failed += 1;
-                        state.journal.is_starved()
+                        self.env.stats().checkpoints_failed += 1;
+                        self.journal.is_starved()
                     };
                     if starved {
-                        self.go_offline(OfflineCause::Checkpoint, &error);
+                        self.health.go_offline(OfflineCause::Checkpoint, &error);
                     }
                 }
             }
@@ -73,29 +72,29 @@ impl<D: Disk> Shard<D> {
 
     /// Writes the journaled batches to segments, flushes them and writes a checkpoint. Concurrent calls are serialized.
     /// Returns false if the shard is shutting down while a segment or the journal cannot be written.
-    pub(crate) async fn take_checkpoint(&self) -> DiskResult<bool> {
+    pub(in crate::shard) async fn take_checkpoint(&self) -> DiskResult<bool> {
         loop {
-            let wait = self.inner.files.wait();
-            if !self.inner.checkpointing.replace(true) {
+            let wait = self.env.signals.files.wait();
+            if !self.checkpointing.replace(true) {
                 break;
             }
             wait.await;
         }
         let taken = self.take_checkpoint_locked().await;
-        self.inner.checkpointing.set(false);
-        self.inner.files.notify();
+        self.checkpointing.set(false);
+        self.env.signals.files.notify();
         taken
     }
 
     async fn take_checkpoint_locked(&self) -> DiskResult<bool> {
-        let included = self.inner.durable.get();
-        self.inner.state.borrow_mut().journal.begin_checkpoint();
+        let included = self.journal.durable().0;
+        self.journal.begin_checkpoint();
         if !self.force_writes(included).await? {
             return Ok(false);
         }
-        let mut out = std::mem::take(&mut self.inner.state.borrow_mut().checkpoints.buffer);
+        let mut out = std::mem::take(&mut self.state.borrow_mut().buffer);
         begin(&mut out);
-        self.inner.state.borrow_mut().checkpoints.high_watermarks.clear();
+        self.state.borrow_mut().captured_watermarks.clear();
         let partitions = self.capture(&mut out).await;
         self.finish_checkpoint(out, partitions, included).await?;
         Ok(true)
@@ -106,11 +105,11 @@ impl<D: Disk> Shard<D> {
     /// depends on.
     async fn capture(&self, out: &mut Vec<u8>) -> u32 {
         let (mut slot, mut count) = (0, 0);
-        while !self.inner.state.borrow_mut().capture_some(&mut slot, &mut count, out) {
+        while !self.capture_some(&mut slot, &mut count, out) {
             yield_now().await;
         }
         // Add moved partitions last. One that moves during the capture may then appear twice, but is never missed.
-        for state in self.inner.state.borrow().moved_away.values().flatten() {
+        for state in self.table.borrow().moved_states() {
             add(out, state);
             count += 1;
         }
@@ -118,72 +117,66 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Flushes the files that the captured state depends on, writes the checkpoint and frees journal files.
-    pub(crate) async fn finish_checkpoint(
-        &self,
-        mut out: Vec<u8>,
-        partitions: u32,
-        included: u64,
-    ) -> DiskResult<()> {
-        let inner = &self.inner;
+    async fn finish_checkpoint(&self, mut out: Vec<u8>, partitions: u32, included: u64) -> DiskResult<()> {
         let head = {
-            let state = inner.state.borrow();
+            let state = self.state.borrow();
             CheckpointHeader {
-                core: inner.core,
-                generation: state.checkpoints.generation + 1,
+                core: self.env.core,
+                generation: state.generation + 1,
                 included,
-                next_sequence: state.sequence.max(included + 1),
-                incarnation: state.journal.incarnation(),
+                next_sequence: self.journal.sequence().max(included + 1),
+                incarnation: self.journal.incarnation(),
             }
         };
         if planted(Bug::ReuseBeforeSegmentsAreDurable) {
-            inner.state.borrow_mut().journal.release_checkpointed(included);
-            inner.files.notify();
+            self.journal.release_checkpointed(included);
+            self.env.signals.files.notify();
         }
-        self.flush_written().await?;
+        self.files.flush_written().await?;
         {
-            let mut state = inner.state.borrow_mut();
+            let table = self.table.borrow();
             // A flush has failed since the capture, so the captured state may not be on disk.
-            if let Some(name) = state.suspect_segment() {
-                state.segments.require_full_sync();
+            if let Some(name) = table.suspect_segment() {
+                self.files.require_full_sync();
                 return Err(DiskError::found(DiskOp::Flush, name));
             }
         }
         if !seal(&mut out, &head, partitions) {
             // The previous checkpoint remains valid, and no journal file is freed.
-            let file = file_name(inner.core, head.generation % 2);
+            let file = file_name(self.env.core, head.generation % 2);
             return Err(DiskError { op: DiskOp::Write, file, fault: DiskFault::TooLarge, errno: 0 });
         }
-        let watermarks = std::mem::take(&mut inner.state.borrow_mut().checkpoints.high_watermarks);
+        let watermarks = std::mem::take(&mut self.state.borrow_mut().captured_watermarks);
         high_watermarks::add(&mut out, head.generation, &watermarks);
         self.write_checkpoint_file(head.generation, &out).await?;
         {
-            let mut state = inner.state.borrow_mut();
-            state.checkpoints.generation = head.generation;
-            state.checkpoints.buffer = out;
-            state.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { u64::MAX } else { included });
-            state.stats.checkpoints += 1;
+            let mut state = self.state.borrow_mut();
+            state.generation = head.generation;
+            state.buffer = out;
+            self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { u64::MAX } else { included });
+            self.env.stats().checkpoints += 1;
         }
-        self.remove_failed_journals().await;
-        inner.files.notify();
-        inner.writer_wakeup.notify();
+        self.journal.remove_failed_journals().await;
+        self.env.signals.files.notify();
+        self.env.signals.writer_wakeup.notify();
         Ok(())
     }
 
     /// Durably writes a checkpoint to the older of the two files. If an earlier write to that file timed out, the file
     /// is unlinked and recreated first, so that the delayed write cannot corrupt the new checkpoint.
     async fn write_checkpoint_file(&self, generation: u64, bytes: &[u8]) -> DiskResult<()> {
-        let disk = &self.inner.disk;
-        let name = file_name(self.inner.core, generation % 2);
+        let disk = &self.env.disk;
+        let name = file_name(self.env.core, generation % 2);
         let at = (generation % 2) as usize;
-        if self.inner.state.borrow().checkpoints.slots[at].write_timed_out {
+        if self.state.borrow().slots[at].write_timed_out {
             disk.remove(&name).await?;
-            self.inner.state.borrow_mut().checkpoints.slots[at] = CheckpointSlot::default();
+            self.state.borrow_mut().slots[at] = CheckpointSlot::default();
         }
         let file = disk.open(&name, Open::OrCreate).await?;
-        let written = self.write_padded(&file, 0, bytes).await;
+        let written = self.buffer.write_padded(&file, 0, bytes).await;
         if written.as_ref().is_err_and(|error| error.fault == DiskFault::Timeout) {
             tracing::error!(file = %name, "checkpoint write timed out; the file will be recreated for the next attempt");
-            self.inner.state.borrow_mut().checkpoints.slots[at].write_timed_out = true;
+            self.state.borrow_mut().slots[at].write_timed_out = true;
         }
         written?;
         let used = bytes.len().next_multiple_of(BLOCK) as u64;
@@ -191,9 +184,9 @@ impl<D: Disk> Shard<D> {
             disk.truncate(&file, used).await?;
         }
         disk.flush(&file).await?;
-        if !self.inner.state.borrow().checkpoints.slots[at].dir_synced {
-            disk.sync_dir(&FileName::core_dir(self.inner.core)).await?;
-            self.inner.state.borrow_mut().checkpoints.slots[at].dir_synced = true;
+        if !self.state.borrow().slots[at].dir_synced {
+            disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
+            self.state.borrow_mut().slots[at].dir_synced = true;
         }
         Ok(())
     }
@@ -203,90 +196,74 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// Fails if a failed flush lost segment data that now exists only in the journal, which must then be kept.
-    pub(crate) async fn force_writes(&self, included: u64) -> DiskResult<bool> {
+    pub(in crate::shard) async fn force_writes(&self, included: u64) -> DiskResult<bool> {
         {
-            let mut guard = self.inner.state.borrow_mut();
-            let state = &mut *guard;
+            let table = self.table.borrow();
             let oldest = |(slot, p): (usize, &Partition<D>)| (p.tail.oldest_unwritten(), slot as u32);
-            let mut lagging: Vec<_> = state.unwritten_partitions(0, included).map(oldest).collect();
+            let mut lagging: Vec<_> = table.unwritten_partitions(0, included).map(oldest).collect();
             // Write in frame order. A frame's memory is freed only when all its partitions are written, so any other
             // order would free almost nothing until the end and stall appends.
             lagging.sort_unstable();
-            state.segments.force(included, lagging.into_iter().map(|(_, slot)| slot));
+            self.buffer.force(included, lagging.into_iter().map(|(_, slot)| slot));
         }
-        self.inner.writer_wakeup.notify();
+        self.env.signals.writer_wakeup.notify();
         // A partition that has caught up to `included` stays caught up, so each scan resumes at `next`.
         let (mut next, mut reported) = (0, false);
         loop {
-            let wait = self.inner.files.wait();
+            let wait = self.env.signals.files.wait();
             let stuck = {
-                let state = self.inner.state.borrow();
-                let mut pending = state.unwritten_partitions(next, included);
+                let table = self.table.borrow();
+                let mut pending = table.unwritten_partitions(next, included);
                 let Some((slot, _)) = pending.next() else { return Ok(true) };
                 next = slot;
-                if state.segments.any_dropped
-                    && let Some(dropped) = state.partitions.iter().flatten().find(|p| p.writes_lost)
+                if self.writer.has_lost_writes()
+                    && let Some(dropped) = table.iter().find(|p| p.writes_lost)
                 {
                     return Err(DiskError::found(DiskOp::Flush, dropped.segment_file(SegmentFile::Log)));
                 }
                 // During shutdown, offline partitions will not be written. Nor will data affected by a failed flush,
                 // once the segment workers have exited.
-                let closing = self.inner.closing.get();
+                let closing = self.health.is_closing();
                 let is_unwritable = |p: &Partition<D>| p.offline || closing && p.flush_failed && !p.writing;
                 let should_give_up = || {
-                    self.inner.draining.get()
-                        && state.unwritten_partitions(next, included).all(|(_, p)| is_unwritable(p))
+                    self.health.is_draining()
+                        && table.unwritten_partitions(next, included).all(|(_, p)| is_unwritable(p))
                 };
-                if (closing && self.inner.is_offline()) || should_give_up() {
+                if (closing && self.health.is_offline()) || should_give_up() {
                     return Ok(false);
                 }
-                let all_offline = || state.unwritten_partitions(next, included).all(|(_, p)| p.offline);
-                reported &= state.journal.is_starved();
-                state.segments.error().filter(|_| !reported && state.journal.is_starved() && all_offline())
+                let all_offline = || table.unwritten_partitions(next, included).all(|(_, p)| p.offline);
+                reported &= self.journal.is_starved();
+                self.writer.error().filter(|_| !reported && self.journal.is_starved() && all_offline())
             };
             // The journal is full, cannot grow, and is pinned by unwritable segments. Go offline so that producers get
             // an error instead of waiting indefinitely.
             if let Some(error) = stuck
-                && self.needed_journal_bytes().is_none()
+                && self.journal.needed_journal_bytes().is_none()
             {
                 reported = true;
-                self.go_offline(OfflineCause::Checkpoint, &error);
+                self.health.go_offline(OfflineCause::Checkpoint, &error);
                 continue;
             }
             wait.await;
         }
     }
-}
-
-impl<D: Disk> State<D> {
-    /// The partitions from `slot` on that have batches in frames up to `included` not yet written to a segment.
-    fn unwritten_partitions(
-        &self,
-        slot: usize,
-        included: u64,
-    ) -> impl Iterator<Item = (usize, &Partition<D>)> {
-        let rest = self.partitions.iter().enumerate().skip(slot);
-        rest.filter_map(move |(slot, p)| {
-            Some((slot, p.as_deref().filter(|p| p.blocks_checkpoint(included))?))
-        })
-    }
 
     /// Encodes up to [`CAPTURE_STEP`] partitions from `slot` on. Returns true when none remain.
-    fn capture_some(&mut self, slot: &mut usize, count: &mut u32, out: &mut Vec<u8>) -> bool {
+    fn capture_some(&self, slot: &mut usize, count: &mut u32, out: &mut Vec<u8>) -> bool {
+        let mut state = self.state.borrow_mut();
+        let mut table = self.table.borrow_mut();
         for _ in 0..CAPTURE_STEP {
-            match self.partitions.get_mut(*slot) {
-                None => return true,
-                Some(Some(partition)) => {
-                    partition
-                        .checkpointed
-                        .record(self.checkpoints.generation + 1, partition.written.active().base);
-                    if *slot > 0 || !planted(Bug::ForgetSnapshotEntry) {
-                        add(out, &partition.to_state());
-                        self.checkpoints.high_watermarks.extend(partition.high_watermark_entry());
-                        *count += 1;
-                    }
+            if *slot >= table.slots().len() {
+                return true;
+            }
+            if let Some(partition) = table.partition(*slot as u32) {
+                partition.checkpointed.record(state.generation + 1, partition.written.active().base);
+                if *slot > 0 || !planted(Bug::ForgetSnapshotEntry) {
+                    add(out, &partition.to_state());
+                    state.captured_watermarks.extend(partition.high_watermark_entry());
+                    *count += 1;
                 }
-                Some(None) => {}
             }
             *slot += 1;
             if buggify(Site::CapturePauses) {
@@ -294,5 +271,34 @@ impl<D: Disk> State<D> {
             }
         }
         false
+    }
+
+    /// Takes two checkpoints, so that both checkpoint files list the current partitions. Returns false if a segment
+    /// cannot be written.
+    ///
+    /// # Errors
+    /// Returns any disk error.
+    pub async fn checkpoint_both(&self) -> DiskResult<bool> {
+        Ok(self.take_checkpoint().await? && self.take_checkpoint().await?)
+    }
+
+    /// Writes a checkpoint of all partitions that depends on no core's journal. `leaving` lists moved partitions, which
+    /// are included until their new core's checkpoint is durable.
+    pub(in crate::shard) async fn checkpoint_with(&self, leaving: &[PartitionState]) -> DiskResult<()> {
+        self.env.disk.make_dir(&FileName::core_dir(self.env.core)).await?;
+        let mut out = Vec::new();
+        begin(&mut out);
+        let mut count = leaving.len() as u32;
+        for state in leaving {
+            add(&mut out, state);
+        }
+        let mut watermarks = Vec::new();
+        for partition in self.table.borrow().iter() {
+            add(&mut out, &partition.to_state());
+            watermarks.extend(partition.high_watermark_entry());
+            count += 1;
+        }
+        self.state.borrow_mut().captured_watermarks = watermarks;
+        self.finish_checkpoint(out, count, self.journal.durable().0).await
     }
 }

@@ -5,16 +5,17 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use super::round::{CleanError, CompactionTarget};
+use super::state::Cleaner;
 use crate::base::{Instant, Now, Offset, PartitionKey, WallMs};
+use crate::config::CleanerSettings;
 use crate::io::Disk;
 use crate::log::Segments;
 use crate::log::cleaner::{CleanLimits, Cleanable, Facts, Throttle, cleanable, is_due};
 use crate::log::scan::{Damaged, Step, Walk};
 use crate::partition::hosted::{Partition, QuiesceState};
 use crate::record::HEADER_BYTES;
-use crate::shard::health::space::SpaceLevel;
-use crate::shard::reads::fetched::FetchError;
-use crate::shard::state::Shard;
+use crate::shard::fetched::FetchError;
+use crate::shard::space::admission::SpaceLevel;
 
 /// How long a partition is skipped after its compaction fails.
 const ERROR_BACKOFF: Duration = Duration::from_secs(300);
@@ -27,41 +28,41 @@ type FirstTimestamps = FxHashMap<(PartitionKey, Offset), i64>;
 
 /// Marks a compaction round as in progress. Releases the partition on drop, even if the task is cancelled.
 struct CleaningGuard<'a, D: Disk> {
-    shard: &'a Shard<D>,
+    cleaner: &'a Cleaner<D>,
     slot: u32,
 }
 
 impl<'a, D: Disk> CleaningGuard<'a, D> {
-    fn begin(shard: &'a Shard<D>, slot: u32) -> CleaningGuard<'a, D> {
-        shard.inner.cleaning.set(true);
-        CleaningGuard { shard, slot }
+    fn begin(cleaner: &'a Cleaner<D>, slot: u32) -> CleaningGuard<'a, D> {
+        cleaner.cleaning.set(true);
+        CleaningGuard { cleaner, slot }
     }
 }
 
 impl<D: Disk> Drop for CleaningGuard<'_, D> {
     fn drop(&mut self) {
-        self.shard.inner.cleaning.set(false);
-        self.shard.unlock_closed_segments(self.slot);
+        self.cleaner.cleaning.set(false);
+        self.cleaner.table.unlock_closed_segments(self.slot);
     }
 }
 
-impl<D: Disk> Shard<D> {
-    /// Compacts the core's logs until [`Shard::close`], one at a time. Spawn it once.
+impl<D: Disk> Cleaner<D> {
+    /// Compacts the core's logs until `Shard::close`, one at a time. Spawn it once.
     pub async fn run_cleaner(&self) {
-        if self.inner.settings.read_only {
+        if self.env.settings().read_only {
             return;
         }
-        let now = self.inner.now.get().mono;
-        let mut throttle = Throttle::new(now, self.inner.cleaner.get().io_bytes_per_second);
+        let now = self.clock.now().mono;
+        let mut throttle = Throttle::new(now, self.settings.get().io_bytes_per_second);
         let mut first_times = FirstTimestamps::default();
         let mut idle_since: Option<Instant> = None;
         let mut has_pending_writes = false;
         loop {
-            let wait = self.inner.ticked.wait();
-            if self.is_stopping() {
+            let wait = self.env.signals.ticked.wait();
+            if self.health.is_stopping() {
                 return;
             }
-            let (now, settings) = (self.inner.now.get(), self.inner.cleaner.get());
+            let (now, settings) = (self.clock.now(), self.settings.get());
             let backoff = if has_pending_writes {
                 settings.backoff.min(PENDING_WRITE_BACKOFF)
             } else {
@@ -69,8 +70,8 @@ impl<D: Disk> Shard<D> {
             };
             let is_backing_off = idle_since.is_some_and(|since| now.mono < since.after(backoff));
             // Compaction needs extra disk space before it frees any.
-            let is_low_on_space = self.inner.state.borrow().health.space_level() != SpaceLevel::Plenty;
-            if !settings.enabled || is_backing_off || is_low_on_space || self.inner.is_offline() {
+            let is_low_on_space = self.space.space_level() != SpaceLevel::Plenty;
+            if !settings.enabled || is_backing_off || is_low_on_space || self.health.is_offline() {
                 wait.await;
                 continue;
             }
@@ -88,9 +89,9 @@ impl<D: Disk> Shard<D> {
     }
 
     async fn compact(&self, target: &CompactionTarget, throttle: &mut Throttle) {
-        if self.try_lock_closed_segments(target.key) != Some(target.slot) {
+        if self.table.try_lock_closed_segments(target.key) != Some(target.slot) {
             // Retention is using the partition and will finish shortly.
-            self.inner.ticked.wait().await;
+            self.env.signals.ticked.wait().await;
             return;
         }
         let _cleaning = CleaningGuard::begin(self, target.slot);
@@ -98,19 +99,19 @@ impl<D: Disk> Shard<D> {
         if matches!(error, CleanError::Interrupted) {
             return;
         }
-        tracing::warn!(partition = %target.key, %error, "compaction failed; skipping this partition for five minutes");
+        tracing::warn!(topic = %self.env.topic_name(target.key), partition = %target.key, %error, "compaction failed; skipping this partition for five minutes");
         {
-            let mut state = self.inner.state.borrow_mut();
-            state.stats.compaction_errors += 1;
-            let until = self.inner.now.get().mono.after(ERROR_BACKOFF);
-            if let Some(partition) = state.partition(target.slot) {
+            let mut table = self.table.borrow_mut();
+            self.env.stats().compaction_errors += 1;
+            let until = self.clock.now().mono.after(ERROR_BACKOFF);
+            if let Some(partition) = table.partition(target.slot) {
                 partition.compaction_retry_at = Some(until);
             }
         }
         if let CleanError::Corrupt { base, damaged } = error
             && let Err(error) = self.quarantine_after_compaction_error(target.key, base, damaged).await
         {
-            tracing::warn!(partition = %target.key, %error, "failed to quarantine corruption found during compaction");
+            tracing::warn!(topic = %self.env.topic_name(target.key), partition = %target.key, %error, "failed to quarantine corruption found during compaction");
         }
     }
 
@@ -121,8 +122,8 @@ impl<D: Disk> Shard<D> {
         base: Offset,
         corruption: Damaged,
     ) -> Result<(), FetchError> {
-        let source = self.open_source(key, base).await?;
-        self.quarantine_up_to(&source, (0, base), corruption.position).await?;
+        let source = self.segment_reader.open_source(key, base).await?;
+        self.verifier.quarantine_up_to(&source, (0, base), corruption.position).await?;
         Ok(())
     }
 
@@ -133,20 +134,20 @@ impl<D: Disk> Shard<D> {
         first_times: &mut FirstTimestamps,
         now: Now,
     ) -> (Option<CompactionTarget>, bool) {
-        let slots = self.inner.state.borrow().partitions.len() as u32;
-        let trusted_time = self.trusted_time(now);
+        let slots = self.table.borrow().slots().len() as u32;
+        let trusted_time = self.clock.trusted_time(now);
         let (mut best, mut best_ppm): (Option<CompactionTarget>, u32) = (None, 0);
         let (mut dirty_max, mut uncleanable) = (0, 0);
         let mut has_pending_writes = false;
-        first_times.retain(|(key, _), _| self.inner.state.borrow().slot(*key).is_some());
+        first_times.retain(|(key, _), _| self.table.borrow().slot(*key).is_some());
         for slot in 0..slots {
             let found = {
-                let mut state = self.inner.state.borrow_mut();
-                if state.partition(slot).is_some_and(|p| p.has_more_to_clean(trusted_time)) {
-                    self.schedule_segment_write(&mut state, slot);
+                let mut table = self.table.borrow_mut();
+                if table.partition(slot).is_some_and(|p| p.has_more_to_clean(trusted_time)) {
+                    self.buffer.schedule_segment_write(&mut table, slot);
                     has_pending_writes = true;
                 }
-                let Some(partition) = state.partition(slot).filter(|p| p.settings.cleanup.compacts()) else {
+                let Some(partition) = table.partition(slot).filter(|p| p.settings.cleanup.compacts()) else {
                     continue;
                 };
                 let is_backing_off = partition.compaction_retry_at.is_some_and(|until| now.mono < until);
@@ -155,9 +156,7 @@ impl<D: Disk> Shard<D> {
                     continue;
                 }
                 partition.compaction_retry_at = None;
-                partition
-                    .cleanable(trusted_time)
-                    .filter(|(key, ..)| !self.inner.loads.borrow().contains(*key))
+                partition.cleanable(trusted_time).filter(|(key, ..)| !self.reader.is_loading(*key))
             };
             let Some((key, part, limits)) = found else { continue };
             dirty_max = dirty_max.max(part.dirty_ppm());
@@ -171,10 +170,8 @@ impl<D: Disk> Shard<D> {
                 best = Some(CompactionTarget { slot, key, cleanable: part });
             }
         }
-        let mut state = self.inner.state.borrow_mut();
-        state.stats.compaction_dirty_percent_max = u64::from(dirty_max) / 10_000;
-        state.stats.compaction_uncleanable_partitions = uncleanable;
-        drop(state);
+        self.env.stats().compaction_dirty_percent_max = u64::from(dirty_max) / 10_000;
+        self.env.stats().compaction_uncleanable_partitions = uncleanable;
         (best, has_pending_writes)
     }
 
@@ -186,8 +183,8 @@ impl<D: Disk> Shard<D> {
         known: &mut FirstTimestamps,
     ) -> Option<i64> {
         let bases: Vec<Offset> = {
-            let state = self.inner.state.borrow();
-            let written = &state.by_key(key)?.written;
+            let table = self.table.borrow();
+            let written = &table.by_key(key)?.written;
             let dirty = |base: &Offset| *base < part.end && written.end_of(*base) > part.from;
             written.iter().map(|s| s.base).filter(dirty).collect()
         };
@@ -197,9 +194,9 @@ impl<D: Disk> Shard<D> {
             let time = match known.get(&(key, base)) {
                 Some(time) => *time,
                 None => {
-                    let read = self.read_at_stable_revision(key, async || {
-                        let source = self.open_source(key, base).await?;
-                        let slices = self.read_range(&source, 0, HEADER_BYTES).await?;
+                    let read = self.reader.read_at_stable_revision(key, async || {
+                        let source = self.segment_reader.open_source(key, base).await?;
+                        let slices = self.segment_reader.read_range(&source, 0, HEADER_BYTES).await?;
                         match Walk::new(&slices, 0, source.end, source.base).next()? {
                             Step::Batch(found) => Ok(found.header.max_timestamp()),
                             Step::More { .. } | Step::End => Ok(-1),
@@ -216,6 +213,22 @@ impl<D: Disk> Shard<D> {
             }
         }
         earliest
+    }
+
+    /// Waits until any running compaction has stopped.
+    pub(in crate::shard) async fn until_compaction_stopped(&self) {
+        loop {
+            let wait = self.env.signals.files.wait();
+            if !self.cleaning.get() || self.health.is_offline() {
+                return;
+            }
+            wait.await;
+        }
+    }
+
+    /// Updates the compaction settings. The limits in `settings` are this core's share of the broker's.
+    pub fn set_cleaner(&self, settings: CleanerSettings) {
+        self.settings.set(settings);
     }
 }
 

@@ -1,13 +1,15 @@
-//! The log cleaner: compaction of a core's closed segments (`cleanup.policy=compact`).
+//! Compacts the closed segments of topics with `cleanup.policy=compact`.
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `choose` | the main loop; selects the dirtiest log |
-//! | `round` | runs one compaction round on one log |
-//! | `rewrite` | reads old segments and writes the retained batches |
-//! | `swap` | replaces the old segment files in a crash-safe order |
+//! | `state` | The `Cleaner` type, its state and its invariants |
+//! | `choose` | The log cleaner's main loop, which repeatedly compacts the core's log with the highest dirty ratio |
+//! | `rewrite` | Compaction I/O: reads a segment through a sliding window, and writes the files of the cleaned segment |
+//! | `round` | One round of compaction over one partition |
+//! | `swap` | Replaces a group of segments with their compacted segment, and recovers from a crash during the swap |
 
 pub(super) mod choose;
 pub(super) mod rewrite;
 pub(super) mod round;
+pub(super) mod state;
 pub(super) mod swap;

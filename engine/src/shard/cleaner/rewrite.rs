@@ -2,6 +2,7 @@
 
 use futures_util::future::join;
 
+use super::state::Cleaner;
 use crate::base::{Offset, PartitionKey, WallMs};
 use crate::config::BATCH_BYTES_MAX;
 use crate::io::{BLOCK, Disk, DiskResult, FileName, IO_BYTES_MAX, Open};
@@ -12,7 +13,6 @@ use crate::log::scan::Damaged;
 use crate::log::segments::Segment;
 use crate::log::{IndexTail, LeaderEpochs};
 use crate::record::{BatchHeader, MAGIC, crc_matches};
-use crate::shard::state::Shard;
 
 /// Bytes per read. This occupies two pool buffers, but only during the read.
 const WINDOW_BYTES: usize = 2 * IO_BYTES_MAX;
@@ -206,10 +206,10 @@ impl<D: Disk> CleanedSegment<D> {
     }
 }
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Cleaner<D> {
     /// Reads blocks into a [`CleanerReadWindow::buffer`] and truncates it to the bytes read. That buffer is outside the
     /// pool, so the cleaner never holds one pool buffer while waiting for another.
-    pub(crate) async fn read_window(
+    pub(super) async fn read_window(
         &self,
         file: &D::File,
         wanted: Option<(u64, usize)>,
@@ -230,21 +230,21 @@ impl<D: Disk> Shard<D> {
         if into.is_empty() {
             return Ok(0);
         }
-        self.inner.state.borrow_mut().free_memory_for_read(&self.inner.disk);
-        let chunk = self.inner.disk.read(file, at, into.len()).await?;
+        self.segment_reader.free_memory_for_read(&self.env.disk);
+        let chunk = self.env.disk.read(file, at, into.len()).await?;
         into[..chunk.len()].copy_from_slice(&chunk);
         Ok(chunk.len())
     }
 
     /// Writes the rest of a cleaned segment and its indexes, then flushes the files and their directory.
-    pub(crate) async fn finish_cleaned(
+    pub(super) async fn finish_cleaned(
         &self,
         mut cleaned: CleanedSegment<D>,
         last_append: WallMs,
     ) -> DiskResult<Segment> {
-        let disk = &self.inner.disk;
+        let disk = &self.env.disk;
         let bytes = cleaned.written + cleaned.pending.len() as u64;
-        self.write_padded(&cleaned.file, cleaned.written, &cleaned.pending).await?;
+        self.buffer.write_padded(&cleaned.file, cleaned.written, &cleaned.pending).await?;
         disk.truncate(&cleaned.file, bytes).await?;
         disk.flush(&cleaned.file).await?;
         cleaned.index.finish();
@@ -262,11 +262,11 @@ impl<D: Disk> Shard<D> {
         index: &FileTail<E>,
     ) -> DiskResult<()> {
         let name = cleaned.dir.join(kind.cleaned_name(cleaned.base));
-        self.inner.disk.remove(&name).await?;
-        let file = self.inner.disk.open(&name, Open::OrCreate).await?;
+        self.env.disk.remove(&name).await?;
+        let file = self.env.disk.open(&name, Open::OrCreate).await?;
         let (at, bytes) = index.unwritten();
-        self.write_padded(&file, at, bytes).await?;
-        self.inner.disk.truncate(&file, index.len()).await?;
-        self.inner.disk.flush(&file).await
+        self.buffer.write_padded(&file, at, bytes).await?;
+        self.env.disk.truncate(&file, index.len()).await?;
+        self.env.disk.flush(&file).await
     }
 }

@@ -3,6 +3,7 @@
 use futures_util::future::{join, join3};
 
 use super::rewrite::{CleanedSegment, CleanerReadWindow, TooLarge};
+use super::state::Cleaner;
 use super::swap::{CHECKPOINTS, remove_cleaned};
 use crate::base::{Bug, Offset, PartitionKey, Site, WallMs, buggify, planted};
 use crate::io::{Disk, DiskError, FileName, Open};
@@ -13,9 +14,8 @@ use crate::log::names::SegmentFile;
 use crate::log::scan::Damaged;
 use crate::partition::assignment::Role;
 use crate::partition::hosted::QuiesceState;
-use crate::shard::health::space::SpaceLevel;
-use crate::shard::reads::fetched::FetchError;
-use crate::shard::state::Shard;
+use crate::shard::fetched::FetchError;
+use crate::shard::space::admission::SpaceLevel;
 
 /// Bytes processed before yielding to the core's other tasks, about 50 µs of work. Bytes read, decompressed and written
 /// all count.
@@ -60,25 +60,20 @@ impl CleanerYield {
     }
 }
 
-impl<D: Disk> Shard<D> {
-    /// Whether background tasks should stop.
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.inner.closing.get() || self.inner.draining.get()
-    }
-
+impl<D: Disk> Cleaner<D> {
     /// Compacts the target's cleanable range. The caller must have exclusive use of the partition's closed segments.
-    pub(crate) async fn run_compaction_round(
+    pub(super) async fn run_compaction_round(
         &self,
         target: &CompactionTarget,
         throttle: &mut Throttle,
     ) -> Result<(), CleanError> {
         self.checkpoint_closed_segments(target).await?;
-        let trusted_time = self.trusted_time(self.inner.now.get());
+        let trusted_time = self.clock.trusted_time(self.clock.now());
         let aborted = self.aborted_txns_to_clean(target).await?;
         let map = self.build_offset_map(target, aborted.clone(), throttle).await?;
         let (round, groups, settings) = {
-            let mut state = self.inner.state.borrow_mut();
-            let partition = state.partition(target.slot).ok_or(CleanError::Interrupted)?;
+            let mut table = self.table.borrow_mut();
+            let partition = table.partition(target.slot).ok_or(CleanError::Interrupted)?;
             let settings = partition.settings.clone();
             let mut round = Round::new(map, &partition.producers, trusted_time, settings.delete_retention_ms);
             // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to
@@ -110,7 +105,7 @@ impl<D: Disk> Shard<D> {
             let is_last = group.end >= round.end();
             match written {
                 Ok(Some(segment)) => {
-                    if let Some(partition) = self.inner.state.borrow_mut().partition(target.slot) {
+                    if let Some(partition) = self.table.borrow_mut().partition(target.slot) {
                         partition.tombstones.note_removed(survivors.tally().expired_end);
                     }
                     let swap = Swap { segment: Some(segment), ..swap };
@@ -120,9 +115,9 @@ impl<D: Disk> Shard<D> {
                         return Err(CleanError::Interrupted);
                     }
                 }
-                Ok(None) => remove_cleaned(&self.inner.disk, &swap).await?,
+                Ok(None) => remove_cleaned(&self.env.disk, &swap).await?,
                 Err(error) => {
-                    remove_cleaned(&self.inner.disk, &swap).await?;
+                    remove_cleaned(&self.env.disk, &swap).await?;
                     self.remove_swap_file().await?;
                     return Err(error);
                 }
@@ -131,11 +126,9 @@ impl<D: Disk> Shard<D> {
         self.advance_cleaned_offset(target.slot, round.end());
         self.remove_swap_file().await?;
         let tally = survivors.tally();
-        let mut state = self.inner.state.borrow_mut();
-        state.stats.compactions += 1;
-        state.stats.compaction_records_dropped += tally.records_dropped;
-        drop(state);
-        tracing::debug!(partition = %target.key, ?tally, to = round.end().0, "compaction round finished");
+        self.env.stats().compactions += 1;
+        self.env.stats().compaction_records_dropped += tally.records_dropped;
+        tracing::debug!(topic = %self.env.topic_name(target.key), partition = %target.key, ?tally, to = round.end().0, "compaction round finished");
         Ok(())
     }
 
@@ -144,15 +137,15 @@ impl<D: Disk> Shard<D> {
     async fn checkpoint_closed_segments(&self, target: &CompactionTarget) -> Result<(), CleanError> {
         for _ in 0..CHECKPOINTS {
             let is_closed = {
-                let mut state = self.inner.state.borrow_mut();
-                let generation = state.checkpoints.generation();
-                let partition = state.partition(target.slot).ok_or(CleanError::Interrupted)?;
+                let mut table = self.table.borrow_mut();
+                let generation = self.checkpointer.generation();
+                let partition = table.partition(target.slot).ok_or(CleanError::Interrupted)?;
                 partition.checkpointed.is_closed_in_both(target.cleanable.end, generation)
             };
             if is_closed {
                 return Ok(());
             }
-            if !self.take_checkpoint().await? {
+            if !self.checkpointer.take_checkpoint().await? {
                 return Err(CleanError::Interrupted);
             }
         }
@@ -160,15 +153,15 @@ impl<D: Disk> Shard<D> {
     }
 
     fn advance_cleaned_offset(&self, slot: u32, to: Offset) {
-        if let Some(partition) = self.inner.state.borrow_mut().partition(slot) {
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
             partition.cleaned = partition.cleaned.max(to);
         }
     }
 
     /// Returns the closed segments that overlap `from..end`.
     fn segments_to_clean(&self, target: &CompactionTarget, from: Offset, end: Offset) -> Vec<SegmentToClean> {
-        let mut state = self.inner.state.borrow_mut();
-        let Some(partition) = state.partition(target.slot) else { return Vec::new() };
+        let mut table = self.table.borrow_mut();
+        let Some(partition) = table.partition(target.slot) else { return Vec::new() };
         let written = &partition.written;
         let segments = written.iter().take(written.len() - 1).map(|s| SegmentToClean {
             base: s.base,
@@ -182,11 +175,11 @@ impl<D: Disk> Shard<D> {
     /// Returns the aborted transactions in the part of the log that this round may rewrite.
     async fn aborted_txns_to_clean(&self, target: &CompactionTarget) -> Result<Vec<Aborted>, CleanError> {
         let log_start = {
-            let mut state = self.inner.state.borrow_mut();
-            state.partition(target.slot).ok_or(CleanError::Interrupted)?.offsets.log_start()
+            let mut table = self.table.borrow_mut();
+            table.partition(target.slot).ok_or(CleanError::Interrupted)?.offsets.log_start()
         };
-        let _reading = self.acquire_reader_permit().await;
-        match self.read_aborted_txns(target.key, log_start, target.cleanable.end).await {
+        let _reading = self.files.acquire_reader_permit().await;
+        match self.reader.read_aborted_txns(target.key, log_start, target.cleanable.end).await {
             Ok(aborted) => Ok(aborted
                 .iter()
                 .map(|txn| Aborted { producer: txn.producer, first: txn.first, marker: txn.last })
@@ -205,8 +198,8 @@ impl<D: Disk> Shard<D> {
         throttle: &mut Throttle,
     ) -> Result<OffsetMap, CleanError> {
         let Cleanable { from, end, .. } = target.cleanable;
-        let settings = self.inner.cleaner.get();
-        let seed = target.key.topic.0.as_u64_pair().1 ^ self.inner.now.get().mono.0;
+        let settings = self.settings.get();
+        let seed = target.key.topic.0.as_u64_pair().1 ^ self.clock.now().mono.0;
         let map = OffsetMap::new(from, end, settings.dedupe_bytes, settings.load_ppm, seed);
         let mut fill = Fill::new(map, from, aborted);
         let mut yielder = CleanerYield::default();
@@ -223,7 +216,7 @@ impl<D: Disk> Shard<D> {
                         if !fill.visit(batch) {
                             return Ok(false);
                         }
-                        yielder.step(fill.worked(), &self.inner.disk).await;
+                        yielder.step(fill.worked(), &self.env.disk).await;
                     }
                     Ok(true)
                 };
@@ -252,7 +245,7 @@ impl<D: Disk> Shard<D> {
         throttle: &mut Throttle,
     ) -> Result<Option<crate::log::Segment>, CleanError> {
         let before: Tally = survivors.tally();
-        let mut cleaned = CleanedSegment::create(&self.inner.disk, target.key, group.base, interval).await?;
+        let mut cleaned = CleanedSegment::create(&self.env.disk, target.key, group.base, interval).await?;
         let mut last_append = WallMs(i64::MIN);
         let mut yielder = CleanerYield { paused_at: survivors.worked() };
         let mut window = CleanerReadWindow::default();
@@ -270,11 +263,11 @@ impl<D: Disk> Shard<D> {
                 let work = async {
                     while let Some(batch) = window.next()? {
                         survivors.visit(batch, pending);
-                        yielder.step(survivors.worked(), &self.inner.disk).await;
+                        yielder.step(survivors.worked(), &self.env.disk).await;
                     }
                     Ok(())
                 };
-                let write = self.write_padded(&output, at, &blocks);
+                let write = self.buffer.write_padded(&output, at, &blocks);
                 let (read, worked, wrote) = join3(self.read_window(&file, wanted, buffer), work, write).await;
                 let corrupt = |damaged| CleanError::Corrupt { base: segment.base, damaged };
                 worked.map_err(corrupt)?;
@@ -294,8 +287,8 @@ impl<D: Disk> Shard<D> {
     }
 
     fn cleaner_window(&self, target: &CompactionTarget, segment: &SegmentToClean) -> CleanerReadWindow {
-        let state = self.inner.state.borrow();
-        let epochs = state.by_key(target.key).map(|p| p.epochs.clone()).unwrap_or_default();
+        let table = self.table.borrow();
+        let epochs = table.by_key(target.key).map(|p| p.epochs.clone()).unwrap_or_default();
         CleanerReadWindow::new(segment.base, segment.bytes, segment.end, epochs)
     }
 
@@ -305,7 +298,7 @@ impl<D: Disk> Shard<D> {
         segment: &SegmentToClean,
     ) -> Result<D::File, CleanError> {
         let name = FileName::partition_dir(target.key).join(SegmentFile::Log.name(segment.base));
-        Ok(self.inner.disk.open(&name, Open::Existing).await?)
+        Ok(self.env.disk.open(&name, Open::Existing).await?)
     }
 
     /// Waits until the throttle allows this much I/O. Returns `Interrupted` if the round must stop.
@@ -317,19 +310,19 @@ impl<D: Disk> Shard<D> {
         written: usize,
     ) -> Result<(), CleanError> {
         loop {
-            let wait = self.inner.ticked.wait();
-            let now = self.inner.now.get().mono;
+            let wait = self.env.signals.ticked.wait();
+            let now = self.clock.now().mono;
             {
-                let mut state = self.inner.state.borrow_mut();
-                let partition = state.partition(target.slot);
+                let mut table = self.table.borrow_mut();
+                let partition = table.partition(target.slot);
                 let is_quiescing = partition.as_ref().is_some_and(|p| p.quiesce != QuiesceState::None);
                 let is_eligible = partition.is_some_and(|p| {
                     p.settings.cleanup.compacts() && !p.quarantined && p.corrupt_ranges.is_empty()
                 }) && !is_quiescing;
-                let is_low_on_space = state.health.space_level() != SpaceLevel::Plenty;
-                let settings = self.inner.cleaner.get();
-                if self.is_stopping()
-                    || self.inner.is_offline()
+                let is_low_on_space = self.space.space_level() != SpaceLevel::Plenty;
+                let settings = self.settings.get();
+                if self.health.is_stopping()
+                    || self.health.is_offline()
                     || is_low_on_space
                     || !is_eligible
                     || !settings.enabled
@@ -339,8 +332,8 @@ impl<D: Disk> Shard<D> {
                 throttle.set_rate(now, settings.io_bytes_per_second);
                 if throttle.is_ready(now) {
                     throttle.take(now, (read + written) as u64);
-                    state.stats.compaction_bytes_read += read as u64;
-                    state.stats.compaction_bytes_written += written as u64;
+                    self.env.stats().compaction_bytes_read += read as u64;
+                    self.env.stats().compaction_bytes_written += written as u64;
                     return Ok(());
                 }
             }

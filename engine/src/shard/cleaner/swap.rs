@@ -15,16 +15,18 @@
 
 use rustc_hash::FxHashMap;
 
+use super::state::Cleaner;
 use crate::base::{Bug, CoreId, Offset, PartitionKey, planted};
 use crate::io::{Disk, DiskFault, DiskResult, FileName};
 use crate::log::Damages;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
+use crate::partition::assignment::HostedPartition;
 use crate::partition::cursors::ReadCursors;
 use crate::partition::hosted::SwapState;
 use crate::partition::stored::PartitionState;
+use crate::shard::env::UNKNOWN_TOPIC;
 use crate::shard::recovery::error::LossPolicy;
-use crate::shard::state::Shard;
 
 /// The files that compaction writes for a segment. Producer snapshots are not rewritten.
 const CLEANED_FILES: [SegmentFile; 3] = [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex];
@@ -104,7 +106,10 @@ pub(crate) async fn recover_swaps<D: Disk>(
     cores: impl Iterator<Item = CoreId>,
     states: &mut FxHashMap<PartitionKey, (CoreId, PartitionState)>,
     policy: LossPolicy,
+    hosted: &[HostedPartition],
 ) -> DiskResult<SwapFiles> {
+    let topic_name =
+        |key| hosted.iter().find(|p| p.key == key).map_or(UNKNOWN_TOPIC, |p| p.topic_name.as_str());
     let mut files = SwapFiles::default();
     let may_heal = policy != LossPolicy::Refuse;
     for core in cores {
@@ -124,7 +129,7 @@ pub(crate) async fn recover_swaps<D: Disk>(
                 let mut own: Vec<_> = states.values_mut().filter(|(owner, _)| *owner == core).collect();
                 own.sort_unstable_by_key(|(_, state)| state.key);
                 for (_, state) in own {
-                    quarantine_if_swapping(disk, state).await?;
+                    quarantine_if_swapping(disk, topic_name(state.key), state).await?;
                 }
                 files.corrupt.push(name);
                 continue;
@@ -149,7 +154,7 @@ pub(crate) async fn recover_swaps<D: Disk>(
             state.aborted.forget(swap.base, swap.end);
             state.gaps = true;
             rename_files(disk, &swap).await?;
-            tracing::info!(partition = %swap.key, base = swap.base.0, "finished installing a compacted segment during recovery");
+            tracing::info!(topic = topic_name(swap.key), partition = %swap.key, base = swap.base.0, "finished installing a compacted segment during recovery");
         }
         remove_deleted(disk, &swap).await?;
     }
@@ -157,10 +162,14 @@ pub(crate) async fn recover_swaps<D: Disk>(
 }
 
 /// From step 4 on, records may exist only under temporary names, which retention would delete.
-async fn quarantine_if_swapping<D: Disk>(disk: &D, state: &mut PartitionState) -> DiskResult<()> {
+async fn quarantine_if_swapping<D: Disk>(
+    disk: &D,
+    topic: &str,
+    state: &mut PartitionState,
+) -> DiskResult<()> {
     let entries = disk.list(&FileName::partition_dir(state.key)).await?;
     if entries.iter().any(|entry| entry.name.base().ends_with(DELETED_SUFFIX)) {
-        tracing::error!(partition = %state.key, "quarantined a partition whose segments compaction was replacing");
+        tracing::error!(topic, partition = %state.key, "quarantined a partition whose segments compaction was replacing");
         state.quarantined = true;
     }
     Ok(())
@@ -185,16 +194,16 @@ async fn remove_deleted<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
     sync_dir_if_exists(disk, &dir).await
 }
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Cleaner<D> {
     /// Persists the state of the swap in the core's `swap` file.
-    pub(crate) async fn store_swap(&self, swap: &Swap) -> DiskResult<()> {
-        self.inner.disk.replace(&swap_file(self.inner.core), swap.encode()).await
+    pub(super) async fn store_swap(&self, swap: &Swap) -> DiskResult<()> {
+        self.env.disk.replace(&swap_file(self.env.core), swap.encode()).await
     }
 
     /// Durably deletes the core's `swap` file.
-    pub(crate) async fn remove_swap_file(&self) -> DiskResult<()> {
-        self.inner.disk.remove(&swap_file(self.inner.core)).await?;
-        self.inner.disk.sync_dir(&FileName::core_dir(self.inner.core)).await
+    pub(in crate::shard) async fn remove_swap_file(&self) -> DiskResult<()> {
+        self.env.disk.remove(&swap_file(self.env.core)).await?;
+        self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await
     }
 
     /// Performs steps 3 to 6 of a swap whose new files are durable. Returns false if the shard stops first, in which
@@ -202,26 +211,26 @@ impl<D: Disk> Shard<D> {
     ///
     /// `cleaned`, if given, becomes the first dirty offset. It changes together with the segment, so that a checkpoint
     /// has both or neither. Otherwise a superseded record might never be considered for removal again.
-    pub(crate) async fn swap_segments(&self, slot: u32, swap: &Swap, cleaned: Option<Offset>) -> bool {
+    pub(super) async fn swap_segments(&self, slot: u32, swap: &Swap, cleaned: Option<Offset>) -> bool {
         while let Err(error) = self.store_swap(swap).await {
-            tracing::warn!(partition = %swap.key, %error, "failed to write the compaction state file; retrying");
+            tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to write the compaction state file; retrying");
             if !self.wait_to_retry_swap(slot).await {
                 return false;
             }
         }
         self.set_swap_state(slot, SwapState::InProgress);
-        while let Err(error) = rename_files(&self.inner.disk, swap).await {
-            tracing::error!(partition = %swap.key, %error, "failed to rename compacted segment files; disk reads of this partition fail until a retry succeeds");
+        while let Err(error) = rename_files(&self.env.disk, swap).await {
+            tracing::error!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to rename compacted segment files; disk reads of this partition fail until a retry succeeds");
             self.set_swap_state(slot, SwapState::Failed);
             if !self.wait_to_retry_swap(slot).await {
                 return false;
             }
         }
         {
-            let mut state = self.inner.state.borrow_mut();
-            state.segments.require_full_sync();
-            state.invalidate_read_caches(swap.key);
-            let Some(partition) = state.partition(slot) else { return false };
+            let mut table = self.table.borrow_mut();
+            self.files.require_full_sync();
+            self.segment_reader.invalidate_read_caches(swap.key);
+            let Some(partition) = table.partition(slot) else { return false };
             let segment = swap.segment.as_ref().expect("a committed swap has a segment");
             // Records removed by compaction must not be served from memory either.
             partition.tail.evict_below(swap.end);
@@ -241,7 +250,7 @@ impl<D: Disk> Shard<D> {
         }
         self.set_swap_state(slot, SwapState::Idle);
         for _ in 0..CHECKPOINTS {
-            while !matches!(self.take_checkpoint().await, Ok(true)) {
+            while !matches!(self.checkpointer.take_checkpoint().await, Ok(true)) {
                 if !self.wait_to_retry_swap(slot).await {
                     return false;
                 }
@@ -249,35 +258,41 @@ impl<D: Disk> Shard<D> {
         }
         if let Err(error) = self.remove_replaced_segments(swap).await {
             // The files remain until the partition's directory is cleaned up after the next start.
-            tracing::warn!(partition = %swap.key, %error, "failed to delete old segment files after compaction; they remain until the next restart");
+            tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to delete old segment files after compaction; they remain until the next restart");
         }
         true
     }
 
     fn set_swap_state(&self, slot: u32, swap: SwapState) {
-        let mut state = self.inner.state.borrow_mut();
-        if let Some(partition) = state.partition(slot) {
+        let mut table = self.table.borrow_mut();
+        if let Some(partition) = table.partition(slot) {
             partition.swap = swap;
             partition.revision += 1;
         }
-        drop(state);
-        self.inner.files.notify();
+        drop(table);
+        self.env.signals.files.notify();
     }
 
     /// Waits for the next tick. Returns false if the shard is stopping or the partition is gone.
     async fn wait_to_retry_swap(&self, slot: u32) -> bool {
-        self.inner.ticked.wait().await;
-        !self.is_stopping() && self.inner.state.borrow().key_of(slot).is_some()
+        self.env.signals.ticked.wait().await;
+        !self.health.is_stopping() && self.table.borrow().key_of(slot).is_some()
     }
 
     async fn remove_replaced_segments(&self, swap: &Swap) -> DiskResult<()> {
         let dir = FileName::partition_dir(swap.key);
-        for entry in self.inner.disk.list(&dir).await? {
+        for entry in self.env.disk.list(&dir).await? {
             if entry.name.base().ends_with(DELETED_SUFFIX) {
-                self.delete_or_keep_for_reuse(swap.key, &entry.name, entry.len, self.reuse_window(swap.key))
+                self.recycler
+                    .delete_or_keep_for_reuse(
+                        swap.key,
+                        &entry.name,
+                        entry.len,
+                        self.recycler.reuse_window(swap.key),
+                    )
                     .await?;
             }
         }
-        sync_dir_if_exists(&self.inner.disk, &dir).await
+        sync_dir_if_exists(&self.env.disk, &dir).await
     }
 }

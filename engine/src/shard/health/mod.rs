@@ -1,25 +1,13 @@
-//! A shard's health: offline state, free disk space, wall clock jumps and statistics.
+//! Tracks whether the shard is online, offline after a disk failure, or shutting down.
+//!
+//! Going offline or online wakes the waiting tasks, so that they can fail or resume.
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `state` | a core's disk space state |
-//! | `offline_state` | the reasons why a core is offline |
-//! | `offline` | takes a core offline and back online |
-//! | `directory` | handles a lost or read-only data directory |
-//! | `space` | decides which appends the free space allows |
-//! | `space_watch` | polls the free space and manages the ballast file |
-//! | `shard_clock` | a core's clock state |
-//! | `clock` | detects wall clock jumps and persists the trusted time |
-//! | `counters` | defines the counters and gauges |
-//! | `stats` | collects their current values |
+//! | `state` | The `Health` type, its state and its invariants |
+//! | `causes` | Whether a core is offline, and why |
+//! | `offline` | Takes a core offline when it cannot make writes durable, and brings it back online |
 
-pub(super) mod clock;
-pub(super) mod counters;
-pub(super) mod directory;
+pub(super) mod causes;
 pub(super) mod offline;
-pub(super) mod offline_state;
-pub(super) mod shard_clock;
-pub(super) mod space;
-pub(super) mod space_watch;
 pub(super) mod state;
-pub(super) mod stats;

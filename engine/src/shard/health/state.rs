@@ -1,58 +1,72 @@
-//! A core's disk space state.
+//! The [`Health`] type, its state and its invariants.
 
-use crate::shard::SpaceLimits;
-use crate::shard::health::space::{AppendPurpose, SpaceLevel, SpaceTracker};
+use std::cell::Cell;
+use std::rc::Rc;
 
-/// A core's disk space state.
-pub(crate) struct HealthState {
-    /// Decides which appends the free space allows.
-    pub(super) space: SpaceTracker,
-    /// The space level that was last logged.
-    pub(super) logged_space_level: SpaceLevel,
-    /// The size of the ballast file, once known.
-    pub(super) ballast: Option<u64>,
+use super::causes::OfflineState;
+use crate::io::Disk;
+use crate::shard::env::ShardEnv;
+
+/// Tracks whether the shard is online, offline after a disk failure, or shutting down.
+pub struct Health<D: Disk> {
+    pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) offline: OfflineState,
+    /// Shutdown has begun and appends are rejected.
+    pub(super) draining: Cell<bool>,
+    /// Background tasks must exit.
+    pub(super) closing: Cell<bool>,
 }
 
-impl HealthState {
-    pub(crate) fn new(limits: SpaceLimits) -> Self {
-        HealthState {
-            space: SpaceTracker::new(limits),
-            logged_space_level: SpaceLevel::Plenty,
-            ballast: None,
-        }
+impl<D: Disk> Health<D> {
+    pub(in crate::shard) fn new(env: &Rc<ShardEnv<D>>) -> Rc<Self> {
+        Rc::new(Health {
+            env: Rc::clone(env),
+            offline: OfflineState::default(),
+            draining: Cell::new(false),
+            closing: Cell::new(false),
+        })
     }
 
-    /// Which operations the free disk space allows.
-    pub(crate) fn space_level(&self) -> SpaceLevel {
-        self.space.level()
+    /// Whether background tasks should stop.
+    pub(in crate::shard) fn is_stopping(&self) -> bool {
+        self.closing.get() || self.draining.get()
     }
 
-    /// Whether deleted files must be released promptly instead of being kept for reuse.
-    pub(crate) fn is_low_on_space(&self) -> bool {
-        self.space.is_tight()
+    /// Whether the shard is closing while its journal cannot be written.
+    pub(in crate::shard) fn is_closing_offline(&self) -> bool {
+        self.closing.get() && self.is_offline()
     }
 
-    /// This core's share of the free bytes. It is unlimited before the first check.
-    pub(crate) fn spare_space(&self) -> u64 {
-        self.space.share()
+    /// Whether the core's journal cannot be written now.
+    #[must_use]
+    pub fn is_offline(&self) -> bool {
+        self.offline.is_offline()
     }
 
-    /// Whether there is space for an optional allocation of `bytes`. A false result is not recorded as a rejection.
-    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
-        self.space.has_space_for(AppendPurpose::Produce, bytes)
+    /// Whether shutdown has begun, so that appends are rejected.
+    pub(in crate::shard) fn is_draining(&self) -> bool {
+        self.draining.get()
     }
 
-    /// Whether there is space for an append of `bytes`. Records a rejection if not.
-    pub(crate) fn admits(&mut self, purpose: AppendPurpose, bytes: u64) -> bool {
-        let has = self.space.has_space_for(purpose, bytes);
-        if !has {
-            self.space.record_rejection(purpose);
-        }
-        has
+    /// Whether background tasks must exit.
+    pub(in crate::shard) fn is_closing(&self) -> bool {
+        self.closing.get()
     }
 
-    /// Records bytes that will be written to disk and that no free-space check has included yet.
-    pub(crate) fn record_admitted(&mut self, bytes: u64) {
-        self.space.record_admitted(bytes);
+    pub(in crate::shard) fn begin_draining(&self) {
+        self.draining.set(true);
+    }
+
+    pub(in crate::shard) fn begin_closing(&self) {
+        self.closing.set(true);
+    }
+
+    /// Asserts the invariants that hold at every await point.
+    pub(in crate::shard) fn check(&self) {
+        assert!(!self.is_offline() || self.offline.error().is_some(), "an offline shard must have an error");
+        assert!(
+            !self.closing.get() || self.draining.get() || self.has_lost_directory(),
+            "a shard must drain before it closes"
+        );
     }
 }

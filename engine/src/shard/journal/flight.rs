@@ -1,11 +1,49 @@
 //! An in-flight journal frame, and helpers that locate batches in its buffers.
 
+use std::cell::{Cell, OnceCell};
+
 use smallvec::SmallVec;
 
-use super::blocks::ExtentWrite;
 use crate::base::Instant;
-use crate::io::{Disk, Slice};
+use crate::io::{BLOCK, Disk, Slice};
 use crate::journal::{BatchStorage, BlockSplit, FrameEntry};
+use crate::partition::segment_file::SegmentHandle;
+use crate::partition::tail::TailBatchLayout;
+
+/// The buffers and destination of one in-flight extent.
+pub(crate) struct ExtentWrite<D: Disk> {
+    pub(crate) slot: u32,
+    /// The segment file, once opened. Stays unset if the partition has been deleted.
+    pub(crate) file: OnceCell<SegmentHandle<D>>,
+    pub(crate) at: u64,
+    /// The extent overwrites already flushed blocks in place, so the frame's flush also makes it durable.
+    pub(crate) in_place: bool,
+    pub(crate) chunks: SmallVec<[D::Chunk; 4]>,
+    /// The segment write or flush failed. The batches are journaled in full and written to the segment later.
+    pub(crate) failed: Cell<bool>,
+}
+
+impl<D: Disk> ExtentWrite<D> {
+    /// The segment file, if this extent overwrote its blocks in place.
+    pub(crate) fn overwritten(&self) -> Option<D::File> {
+        let file = self.file.get().filter(|_| self.in_place && !self.failed.get())?;
+        Some(D::File::clone(file))
+    }
+
+    /// The byte offset within this extent of the first whole block of `entry`'s batch.
+    pub(crate) fn start_of(&self, entry: &FrameEntry) -> usize {
+        (entry.position.next_multiple_of(BLOCK as u64) - self.at) as usize
+    }
+
+    /// How much of `entry`'s batch is already in its segment once the frame is durable.
+    pub(crate) fn placement(&self, entry: &FrameEntry) -> TailBatchLayout {
+        match self.start_of(entry) {
+            _ if self.failed.get() => TailBatchLayout::Whole,
+            0 => TailBatchLayout::Extent,
+            _ => TailBatchLayout::JoinedExtent,
+        }
+    }
+}
 
 /// A frame that is being written, with everything needed to rewrite it to another journal file.
 pub(crate) struct InFlightFrame<D: Disk> {
@@ -20,7 +58,7 @@ pub(crate) struct InFlightFrame<D: Disk> {
 
 impl<D: Disk> InFlightFrame<D> {
     /// The segment files that this frame's extents overwrote in place. The frame's flush must cover them.
-    pub(super) fn overwritten(&self) -> SmallVec<[D::File; 8]> {
+    pub(crate) fn overwritten(&self) -> SmallVec<[D::File; 8]> {
         self.extents.iter().filter_map(ExtentWrite::overwritten).collect()
     }
 }
@@ -45,7 +83,7 @@ pub(crate) fn batch_slices<D: Disk>(
 }
 
 /// The whole blocks of one batch of an extent.
-pub(super) fn middle_slices<D: Disk>(
+pub(crate) fn middle_slices<D: Disk>(
     entry: &FrameEntry,
     blocks: &ExtentWrite<D>,
 ) -> SmallVec<[Slice<D::Chunk>; 2]> {

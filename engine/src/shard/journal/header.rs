@@ -18,36 +18,35 @@ use std::cell::Cell;
 
 use zerocopy::IntoBytes;
 
-use super::state::HeaderState;
+use super::state::{HeaderState, Journal};
 use crate::io::{BLOCK, Disk, DiskResult, FileName, Open};
 use crate::journal::{FileHeader, JournalFile, file_name, next_incarnation};
-use crate::shard::health::offline_state::OfflineCause;
-use crate::shard::state::Shard;
+use crate::shard::health::causes::OfflineCause;
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Journal<D> {
     /// Starts a journal file at frame sequence `first`. The header is durable on return.
     pub(super) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
         let (handle, block) = self.new_header(file, first).await?;
-        self.inner.disk.write_durably(&handle, 0, block).await?;
+        self.env.disk.write_durably(&handle, 0, block).await?;
         self.on_journal_started();
         Ok(handle)
     }
 
-    /// Like [`Shard::begin_journal`], but leaves the header's flush to a background task.
+    /// Like [`Journal::begin_journal`], but leaves the header's flush to a background task.
     pub(super) async fn begin_journal_deferred(&self, file: JournalFile, first: u64) -> DiskResult<()> {
         let (handle, block) = self.new_header(file, first).await?;
-        self.inner.disk.write_cached(&handle, 0, block.clone()).await?;
-        self.inner.state.borrow_mut().journal.header = HeaderState::Deferred(handle, block);
-        self.inner.placed.notify();
+        self.env.disk.write_cached(&handle, 0, block.clone()).await?;
+        self.state.borrow_mut().header = HeaderState::Deferred(handle, block);
+        self.env.signals.placed.notify();
         self.on_journal_started();
         Ok(())
     }
 
     /// Flushes deferred headers until the commit workers have `ended`.
-    pub(super) async fn run_header_flusher(&self, ended: &Cell<bool>) {
+    pub(in crate::shard) async fn run_header_flusher(&self, ended: &Cell<bool>) {
         loop {
-            let wait = self.inner.placed.wait();
-            let deferred = self.inner.state.borrow().journal.deferred_header();
+            let wait = self.env.signals.placed.wait();
+            let deferred = self.deferred_header();
             let Some((incarnation, file, block)) = deferred else {
                 if ended.get() {
                     return;
@@ -55,44 +54,44 @@ impl<D: Disk> Shard<D> {
                 wait.await;
                 continue;
             };
-            let written = self.inner.disk.write_durably(&file, 0, block).await;
-            self.inner.state.borrow_mut().journal.complete_header_flush(incarnation, written);
-            self.inner.files.notify();
+            let written = self.env.disk.write_durably(&file, 0, block).await;
+            self.complete_header_flush(incarnation, written);
+            self.env.signals.files.notify();
         }
     }
 
     async fn new_header(&self, file: JournalFile, first: u64) -> DiskResult<(D::File, D::Chunk)> {
         let header = {
-            let journal = &mut self.inner.state.borrow_mut().journal;
-            journal.incarnation = next_incarnation(journal.incarnation, self.inner.core.0);
+            let journal = &mut *self.state.borrow_mut();
+            journal.incarnation = next_incarnation(journal.incarnation, self.env.core.0);
             journal.header = HeaderState::Durable;
             journal.starved = false;
             journal.allows_state_entries = journal.last_state >= first;
             let flushed = journal.flush_mark.min(first - 1);
-            let header = FileHeader::new(self.inner.core.0, journal.incarnation, first, flushed);
+            let header = FileHeader::new(self.env.core.0, journal.incarnation, first, flushed);
             if journal.allows_state_entries { header.with_states() } else { header }
         };
         let handle = self.journal_handle(file).await?;
-        let mut block = self.acquire_io_buffer(BLOCK).await;
+        let mut block = self.buffer.acquire_io_buffer(BLOCK).await;
         block[..BLOCK].fill(0);
         block[..header.as_bytes().len()].copy_from_slice(header.as_bytes());
-        Ok((handle, self.inner.disk.seal(block, BLOCK)))
+        Ok((handle, self.env.disk.seal(block, BLOCK)))
     }
 
     fn on_journal_started(&self) {
         // The shard no longer needs a checkpoint to free a file. Clear that cause here, as none may become due.
-        self.clear_offline_cause(OfflineCause::Checkpoint);
+        self.health.clear_offline_cause(OfflineCause::Checkpoint);
         // The journal may now be half full, in which case another file must be preallocated.
-        self.inner.writer_wakeup.notify();
+        self.env.signals.writer_wakeup.notify();
     }
 
     async fn journal_handle(&self, file: JournalFile) -> DiskResult<D::File> {
-        if let Some(handle) = self.inner.state.borrow().journal.files.get(&file.number) {
+        if let Some(handle) = self.state.borrow().files.get(&file.number) {
             return Ok(handle.clone());
         }
-        let name = FileName::core_dir(self.inner.core).join(file_name(file.number));
-        let handle = self.inner.disk.open(&name, Open::Existing).await?;
-        self.inner.state.borrow_mut().journal.files.insert(file.number, handle.clone());
+        let name = FileName::core_dir(self.env.core).join(file_name(file.number));
+        let handle = self.env.disk.open(&name, Open::Existing).await?;
+        self.state.borrow_mut().files.insert(file.number, handle.clone());
         Ok(handle)
     }
 }

@@ -10,11 +10,10 @@
 
 use std::time::Duration;
 
+use super::state::{FRAME_BYTES_TARGET, Journal};
 use crate::base::{Instant, Now};
 use crate::io::Disk;
 use crate::journal::HighWatermarkEntry;
-use crate::shard::append::FRAME_BYTES_TARGET;
-use crate::shard::state::{Shard, State};
 
 /// How often changed high watermarks are journaled.
 const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,34 +21,34 @@ const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of high watermarks per frame (256 KiB). The rest go into later frames.
 const HIGH_WATERMARKS_PER_FRAME: usize = 8192;
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Journal<D> {
     /// Journals the changed high watermarks if the interval has passed. Called on every tick.
-    pub(crate) fn persist_high_watermarks(&self, now: Now) {
-        let is_stopping = self.inner.draining.get() || self.inner.closing.get();
-        if is_stopping || self.inner.is_offline() || self.inner.settings.read_only {
+    pub(in crate::shard) fn persist_high_watermarks(&self, now: Now) {
+        let is_stopping = self.health.is_draining() || self.health.is_closing();
+        if is_stopping || self.health.is_offline() || self.env.settings().read_only {
             return;
         }
-        if self.inner.state.borrow_mut().push_high_watermarks(now.mono, &self.inner.disk) {
-            self.inner.commit_wakeup.notify();
+        if self.push_high_watermarks(now.mono, &self.env.disk) {
+            self.env.signals.commit_wakeup.notify();
         }
     }
-}
 
-impl<D: Disk> State<D> {
     /// Adds the high watermarks that are due to the open frame. Returns whether any were added.
-    fn push_high_watermarks(&mut self, now: Instant, disk: &D) -> bool {
-        let due = self.journal.high_watermarks.last.after(PERSIST_INTERVAL);
+    fn push_high_watermarks(&self, now: Instant, disk: &D) -> bool {
+        let mut state = self.state.borrow_mut();
+        let mut table = self.table.borrow_mut();
+        let due = state.high_watermarks.last.after(PERSIST_INTERVAL);
         let fits = || {
-            self.frame.fits(HIGH_WATERMARKS_PER_FRAME * size_of::<HighWatermarkEntry>(), FRAME_BYTES_TARGET)
+            state.frame.fits(HIGH_WATERMARKS_PER_FRAME * size_of::<HighWatermarkEntry>(), FRAME_BYTES_TARGET)
         };
-        if self.journal.high_watermarks.slots.is_empty() || now < due || !fits() {
+        if table.changed_high_watermarks().is_empty() || now < due || !fits() {
             return false;
         }
-        let mut slots = std::mem::take(&mut self.journal.high_watermarks.slots);
-        let mut list = std::mem::take(&mut self.journal.high_watermarks.list);
+        let mut slots = std::mem::take(table.changed_high_watermarks());
+        let mut list = std::mem::take(&mut state.high_watermarks.list);
         let (count, mut durable) = (slots.len().min(HIGH_WATERMARKS_PER_FRAME), false);
         for slot in slots.drain(..count) {
-            let Some(partition) = self.partition(slot) else { continue };
+            let Some(partition) = table.partition(slot) else { continue };
             partition.hw_dirty = false;
             let watermark = partition.hw_to_persist();
             if std::mem::replace(&mut partition.journaled_hw, watermark) != watermark
@@ -62,15 +61,16 @@ impl<D: Disk> State<D> {
         let has_entries = !list.is_empty();
         if has_entries {
             let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-            self.frame
+            state
+                .frame
                 .push_high_watermarks(&list, durable, take)
                 .expect("allocation outside the pool cannot fail");
             list.clear();
         }
         if slots.is_empty() {
-            self.journal.high_watermarks.last = now;
+            state.high_watermarks.last = now;
         }
-        (self.journal.high_watermarks.slots, self.journal.high_watermarks.list) = (slots, list);
+        (*table.changed_high_watermarks(), state.high_watermarks.list) = (slots, list);
         has_entries
     }
 }

@@ -9,7 +9,8 @@ use crate::log::segments::{Applied, Place};
 use crate::partition::hosted::Partition;
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::record::{EndMarker, HEADER_BYTES};
-use crate::shard::journal::extents::recover_extent;
+use crate::shard::commit::extents::recover_extent;
+use crate::shard::env::ShardEnv;
 use crate::shard::journal::flight::slices_of;
 
 impl<D: Disk> Recovery<D> {
@@ -26,7 +27,8 @@ impl<D: Disk> Recovery<D> {
             return Ok(true);
         }
         self.report.extents_read += 1;
-        if planted(Bug::ResurrectRecycled) || recover_extent(&self.disk, place, &extent).await? {
+        let topic = self.shards[&self.owner[&place.key]].inner.env.topic_name(place.key);
+        if planted(Bug::ResurrectRecycled) || recover_extent(&self.disk, &topic, place, &extent).await? {
             return Ok(true);
         }
         self.report.extents_torn += 1;
@@ -40,8 +42,8 @@ impl<D: Disk> Recovery<D> {
         if self.old_owner.get(&place.key).is_some_and(|old| *old != core) {
             return false;
         }
-        let state = self.shards[owner].inner.state.borrow();
-        state.by_key(place.key).is_some_and(|p| {
+        let table = self.shards[owner].inner.table.borrow();
+        table.by_key(place.key).is_some_and(|p| {
             p.generation == place.generation && !p.quarantined && p.head.end() == place.base_offset
         })
     }
@@ -52,9 +54,9 @@ impl<D: Disk> Recovery<D> {
         let key = recorded.key();
         let Some(owner) = self.owner.get(&key) else { return };
         let is_from_other_core = self.old_owner.get(&key).is_some_and(|old| *old != core);
-        let mut state = self.shards[owner].inner.state.borrow_mut();
-        let Some(slot) = state.slot(key) else { return };
-        let Some(partition) = state.partition(slot) else { return };
+        let mut table = self.shards[owner].inner.table.borrow_mut();
+        let Some(slot) = table.slot(key) else { return };
+        let Some(partition) = table.partition(slot) else { return };
         let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head.end() };
         let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation, end);
         if is_recovered || partition.quarantined || self.ended.contains(&key) {
@@ -63,16 +65,16 @@ impl<D: Disk> Recovery<D> {
         if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
             self.ended.insert(key);
         } else {
-            quarantine(partition, sequence, &mut self.report);
+            quarantine(&self.shards[owner].inner.env, partition, sequence, &mut self.report);
         }
     }
 
     /// Restores a high watermark from a frame or checkpoint, regardless of which core owned the partition then.
     pub(super) fn restore_high_watermark(&mut self, watermark: &HighWatermarkEntry) {
         let Some(owner) = self.owner.get(&watermark.key()) else { return };
-        let mut state = self.shards[owner].inner.state.borrow_mut();
-        if let Some(slot) = state.slot(watermark.key())
-            && let Some(partition) = state.partition(slot)
+        let mut table = self.shards[owner].inner.table.borrow_mut();
+        if let Some(slot) = table.slot(watermark.key())
+            && let Some(partition) = table.partition(slot)
         {
             partition.recover_high_watermark(watermark);
         }
@@ -91,16 +93,15 @@ impl<D: Disk> Recovery<D> {
         // Only the journal of the core that stored the partition's state may extend its log.
         let is_from_other_core = self.old_owner.get(&place.key).is_some_and(|old| *old != core);
         let shard = self.shards[owner].clone();
-        let mut guard = shard.inner.state.borrow_mut();
-        let state = &mut *guard;
-        let Some(slot) = state.slot(place.key) else { return };
-        let now = Now { wall: place.appended_at, ..shard.inner.now.get() };
-        let Some(partition) = state.partition(slot) else { return };
+        let mut table = shard.inner.table.borrow_mut();
+        let Some(slot) = table.slot(place.key) else { return };
+        let now = Now { wall: place.appended_at, ..shard.inner.clock.now() };
+        let Some(partition) = table.partition(slot) else { return };
         if is_from_other_core || place.generation != partition.generation || entry.kind == EntryKind::State {
             // A lower generation predates a truncation or a move to another core. A higher one means that the state
             // entry which started it was lost to corruption.
             if place.generation > partition.generation && !partition.quarantined {
-                quarantine(partition, sequence, &mut self.report);
+                quarantine(&shard.inner.env, partition, sequence, &mut self.report);
             }
             return;
         }
@@ -119,7 +120,7 @@ impl<D: Disk> Recovery<D> {
                 partition.offsets.raise_log_start(partition.head.end());
                 // Consumers could see offsets up to this one, so appending below it would reuse offsets.
                 if !partition.quarantined {
-                    quarantine(partition, sequence, &mut self.report);
+                    quarantine(&shard.inner.env, partition, sequence, &mut self.report);
                 }
             }
             return;
@@ -141,7 +142,7 @@ impl<D: Disk> Recovery<D> {
                 return;
             }
             Some(Err(_)) | None => {
-                quarantine(partition, sequence, &mut self.report);
+                quarantine(&shard.inner.env, partition, sequence, &mut self.report);
                 return;
             }
         }
@@ -171,9 +172,9 @@ impl<D: Disk> Recovery<D> {
             slices: slices_of(chunks, entry.at, entry.payload.len()),
             layout: held,
         });
-        state.tails.push(sequence, Vec::new(), bytes);
-        state.mark_dirty(slot);
-        state.segments.force(0, [slot]);
+        shard.inner.buffer.add_frame(sequence, Vec::new(), bytes);
+        shard.inner.buffer.mark_dirty(&mut table, slot);
+        shard.inner.buffer.force(0, [slot]);
         self.report.batches += 1;
         self.report.extents += u64::from(held == TailBatchLayout::HeadAndTail);
         self.report.bytes += entry.payload.len() as u64;
@@ -181,8 +182,14 @@ impl<D: Disk> Recovery<D> {
 }
 
 /// Quarantines a partition whose journal entries do not continue its recovered log.
-fn quarantine<D: Disk>(partition: &mut Partition<D>, sequence: u64, report: &mut RecoveryReport) {
+fn quarantine<D: Disk>(
+    env: &ShardEnv<D>,
+    partition: &mut Partition<D>,
+    sequence: u64,
+    report: &mut RecoveryReport,
+) {
     tracing::error!(
+        topic = %env.topic_name(partition.key),
         partition = %partition.key,
         sequence,
         "quarantined a partition with records missing from the journal; its data is kept, but it rejects appends"

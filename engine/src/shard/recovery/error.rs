@@ -20,8 +20,7 @@ pub enum RecoveryError {
     /// acknowledged records.
     #[error(
         "the journal of core {} resumes at frame {first}, but its newest valid checkpoint ends at {included}: restore the \
-         missing journal file or the newer checkpoint to cores/{}",
-        .core.0, .core.0
+         missing journal file or the newer checkpoint to cores/{}",.core.0, .core.0
     )]
     JournalGap {
         /// The core that owns the journal.

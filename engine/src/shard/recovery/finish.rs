@@ -13,18 +13,15 @@ use crate::journal::next_incarnation;
 use crate::log::names::SegmentFile;
 use crate::partition::segment_writer::ActiveSegment;
 use crate::partition::stored::PartitionState;
-use crate::shard::checkpoint::format;
-use crate::shard::journal::state::JournalState;
-use crate::shard::state::Shard;
 
 impl<D: Disk> Recovery<D> {
     /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's files may already
     /// be deleted, and batches appended after its missing beginning could not be found.
     pub(super) fn roll_emptied_logs(&self) {
         for shard in self.shards.values() {
-            let now = shard.inner.now.get();
-            let mut state = shard.inner.state.borrow_mut();
-            for partition in state.partitions.iter_mut().flatten() {
+            let now = shard.inner.clock.now();
+            let mut table = shard.inner.table.borrow_mut();
+            for partition in table.iter_mut() {
                 if let Some(start) =
                     self.resume_offsets.get(&partition.key).filter(|_| !partition.quarantined)
                 {
@@ -51,8 +48,8 @@ impl<D: Disk> Recovery<D> {
     pub(super) async fn remove_truncated_segments(&self) -> DiskResult<()> {
         for key in &self.restored_from_journal {
             let (bases, end): (BTreeSet<Offset>, Offset) = {
-                let state = self.shards[&self.owner[key]].inner.state.borrow();
-                let Some(partition) = state.by_key(*key).filter(|p| !p.quarantined) else { continue };
+                let table = self.shards[&self.owner[key]].inner.table.borrow();
+                let Some(partition) = table.by_key(*key).filter(|p| !p.quarantined) else { continue };
                 (partition.written.iter().map(|segment| segment.base).collect(), partition.written.end())
             };
             let dir = FileName::partition_dir(*key);
@@ -83,7 +80,7 @@ impl<D: Disk> Recovery<D> {
         // A moved partition is written by its new core, but its old core's checkpoint may refer to its segments first.
         // So make all segments and their directory entries durable now.
         for shard in self.shards.values() {
-            shard.flush_written().await?;
+            shard.inner.files.flush_written().await?;
         }
         let mut leaving: FxHashMap<CoreId, Vec<PartitionState>> = FxHashMap::default();
         let found = self.old_owner.iter().map(|(key, core)| (*key, *core));
@@ -92,9 +89,9 @@ impl<D: Disk> Recovery<D> {
         for (key, old_core) in &previous_owners {
             let Some(owner) = self.owner.get(key).filter(|owner| *owner != old_core) else { continue };
             let shard = &self.shards[owner];
-            let mut state = shard.inner.state.borrow_mut();
-            let Some(slot) = state.slot(*key) else { continue };
-            let Some(partition) = state.partition(slot) else { continue };
+            let mut table = shard.inner.table.borrow_mut();
+            let Some(slot) = table.slot(*key) else { continue };
+            let Some(partition) = table.partition(slot) else { continue };
             leaving.entry(*old_core).or_default().push(partition.to_state());
             partition.generation += 1;
         }
@@ -106,10 +103,7 @@ impl<D: Disk> Recovery<D> {
         // Skip one incarnation, because frames whose file header was never flushed may still carry it.
         self.incarnation_max = next_incarnation(self.incarnation_max, 0);
         for shard in self.shards.values() {
-            let mut state = shard.inner.state.borrow_mut();
-            state.sequence = next;
-            state.journal = JournalState::new(next, self.incarnation_max);
-            shard.inner.durable.set(next - 1);
+            shard.inner.journal.restart_at(next, self.incarnation_max);
         }
         let moved = !leaving.is_empty();
         self.checkpoint_all(&leaving).await?;
@@ -160,31 +154,9 @@ impl<D: Disk> Recovery<D> {
     /// Writes a checkpoint for every core, including the partitions that are `leaving` it.
     async fn checkpoint_all(&self, leaving: &FxHashMap<CoreId, Vec<PartitionState>>) -> DiskResult<()> {
         for shard in self.shards.values() {
-            let leaving = leaving.get(&shard.inner.core).map_or(&[][..], Vec::as_slice);
-            shard.checkpoint_with(leaving).await?;
+            let leaving = leaving.get(&shard.inner.env.core).map_or(&[][..], Vec::as_slice);
+            shard.inner.checkpointer.checkpoint_with(leaving).await?;
         }
         Ok(())
-    }
-}
-
-impl<D: Disk> Shard<D> {
-    /// Writes a checkpoint of all partitions that depends on no core's journal. `leaving` lists moved partitions, which
-    /// are included until their new core's checkpoint is durable.
-    pub(crate) async fn checkpoint_with(&self, leaving: &[PartitionState]) -> DiskResult<()> {
-        self.inner.disk.make_dir(&FileName::core_dir(self.inner.core)).await?;
-        let mut out = Vec::new();
-        format::begin(&mut out);
-        let mut count = leaving.len() as u32;
-        for state in leaving {
-            format::add(&mut out, state);
-        }
-        let mut watermarks = Vec::new();
-        for partition in self.inner.state.borrow().partitions.iter().flatten() {
-            format::add(&mut out, &partition.to_state());
-            watermarks.extend(partition.high_watermark_entry());
-            count += 1;
-        }
-        self.inner.state.borrow_mut().checkpoints.high_watermarks = watermarks;
-        self.finish_checkpoint(out, count, self.inner.durable.get()).await
     }
 }

@@ -22,7 +22,7 @@ use crate::journal::file_number;
 use crate::partition::assignment::HostedPartition;
 use crate::shard::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
 use crate::shard::checkpoint::newest::{NewestCheckpoint, newest};
-use crate::shard::state::Shard;
+use crate::shard::components::Shard;
 
 /// Replayed batches are written to segments once they and the read buffers use more than 1/N of the pool.
 const REPLAY_SHARE: usize = 4;
@@ -261,7 +261,7 @@ impl<D: Disk> Recovery<D> {
         let Some((_, cause)) = self.losses.pop_first() else { return };
         self.has_abandoned_frames = true;
         for shard in self.shards.values() {
-            for partition in shard.inner.state.borrow_mut().partitions.iter_mut().flatten() {
+            for partition in shard.inner.table.borrow_mut().iter_mut() {
                 if !std::mem::replace(&mut partition.quarantined, true) {
                     self.report.partitions_quarantined.push(partition.key);
                 }
@@ -313,14 +313,14 @@ impl<D: Disk> Recovery<D> {
     }
 
     fn unwritten_bytes(&self) -> usize {
-        self.shards.values().map(|s| s.inner.state.borrow().tails.unwritten()).sum()
+        self.shards.values().map(|s| s.inner.buffer.unwritten_bytes()).sum()
     }
 
     /// Writes all replayed batches to their segments and releases their memory.
     async fn write_all(&self) -> DiskResult<()> {
         // Run the shards sequentially, because memory released by a shard wakes only its own workers.
         for shard in self.shards.values() {
-            shard.write_everything().await?;
+            shard.inner.writer.write_everything().await?;
         }
         Ok(())
     }

@@ -7,8 +7,8 @@
 use crate::base::{CoreId, Now};
 use crate::io::{Disk, DiskResult, FileName};
 use crate::journal::file_number;
+use crate::shard::components::Shard;
 use crate::shard::settings::CoreState;
-use crate::shard::state::Shard;
 
 /// Replaces both checkpoints of a removed core with empty ones that cover every frame below `next_sequence`.
 /// `generation` is the generation of the core's newest checkpoint.
@@ -28,7 +28,7 @@ pub(crate) async fn write_empty_checkpoints<D: Disk>(
     };
     let shard = Shard::assemble(disk.clone(), state, Now::default());
     for _ in 0..2 {
-        shard.checkpoint_with(&[]).await?;
+        shard.inner.checkpointer.checkpoint_with(&[]).await?;
     }
     Ok(())
 }

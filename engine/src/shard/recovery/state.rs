@@ -13,8 +13,8 @@ use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::Checkpoint;
 use crate::shard::checkpoint::newest::NewestCheckpoint;
 use crate::shard::cleaner::swap::recover_swaps;
+use crate::shard::components::Shard;
 use crate::shard::settings::CoreState;
-use crate::shard::state::Shard;
 
 /// A recovery in progress, either of one core or of all current and former cores.
 pub(super) struct Recovery<D: Disk> {
@@ -66,9 +66,9 @@ impl<D: Disk> Recovery<D> {
                 self.has_orphaned_states = true;
                 continue;
             };
-            let mut shard = self.shards[owner].inner.state.borrow_mut();
-            let Some(slot) = shard.slot(key) else { continue };
-            let Some(partition) = shard.partition(slot) else { continue };
+            let mut table = self.shards[owner].inner.table.borrow_mut();
+            let Some(slot) = table.slot(key) else { continue };
+            let Some(partition) = table.partition(slot) else { continue };
             if state.generation <= partition.generation {
                 continue;
             }
@@ -112,7 +112,8 @@ impl<D: Disk> Recovery<D> {
                 leftovers.extend(older.map(|core| (key, core)));
             }
         }
-        let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy).await?;
+        let hosted: Vec<HostedPartition> = hosted.collect();
+        let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy, &hosted).await?;
         let max_of = |f: fn(&Checkpoint) -> u64| old.values().map(f).max().unwrap_or(0);
         let sequence_max = max_of(|c| c.next_sequence.max(1) - 1);
         let incarnation_max = max_of(|c| c.incarnation);

@@ -1,0 +1,13 @@
+//! Manages the acknowledged batches that are still in memory.
+//!
+//! It queues their partitions for the segment writer, and evicts written batches when the buffer pool runs low.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `WriteBuffer` type, its state and its invariants |
+//! | `memory` | Allocates I/O buffers, evicting written batches from memory when the pool runs low |
+//! | `schedule` | Chooses the partition that a segment worker writes next |
+
+pub(super) mod memory;
+pub(super) mod schedule;
+pub(super) mod state;

@@ -1,0 +1,89 @@
+//! The [`WriteBuffer`] type, its state and its invariants.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use crate::io::Disk;
+use crate::partition::tail::TailFrames;
+use crate::shard::env::ShardEnv;
+use crate::shard::health::state::Health;
+use crate::shard::table::state::PartitionTable;
+
+/// Manages the acknowledged batches that are still in memory.
+pub struct WriteBuffer<D: Disk> {
+    pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) health: Rc<Health<D>>,
+    pub(super) table: Rc<PartitionTable<D>>,
+    pub(super) state: RefCell<BufferState>,
+}
+
+/// The mutable state of the [`WriteBuffer`].
+pub(super) struct BufferState {
+    pub(super) tails: TailFrames,
+    pub(super) dirty: VecDeque<u32>,
+    pub(super) write_due: VecDeque<u32>,
+    /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
+    pub(super) forced: VecDeque<u32>,
+    pub(super) force_below: u64,
+}
+
+impl<D: Disk> WriteBuffer<D> {
+    pub(in crate::shard) fn new(
+        env: &Rc<ShardEnv<D>>,
+        health: &Rc<Health<D>>,
+        table: &Rc<PartitionTable<D>>,
+    ) -> Rc<Self> {
+        Rc::new(WriteBuffer {
+            env: Rc::clone(env),
+            health: Rc::clone(health),
+            table: Rc::clone(table),
+            state: RefCell::new(BufferState::new()),
+        })
+    }
+
+    /// The acknowledged bytes that are not in segments yet.
+    pub(in crate::shard) fn unwritten_bytes(&self) -> usize {
+        self.state.borrow().tails.unwritten()
+    }
+
+    /// Returns an empty list for `add_frame`, reusing an allocation if possible.
+    pub(in crate::shard) fn spare_slots(&self) -> Vec<u32> {
+        self.state.borrow_mut().tails.spare()
+    }
+
+    /// Records an acknowledged frame with `bytes` of batches for the partitions in `slots`.
+    pub(in crate::shard) fn add_frame(&self, sequence: u64, slots: Vec<u32>, bytes: usize) {
+        self.state.borrow_mut().tails.push(sequence, slots, bytes);
+    }
+
+    /// Records that `bytes` of batches have reached their segment.
+    pub(in crate::shard) fn mark_written(&self, bytes: usize) {
+        self.state.borrow_mut().tails.mark_written(bytes);
+    }
+
+    /// Forgets the unwritten batches of a removed partition.
+    pub(in crate::shard) fn discard_partition(&self, slot: u32, unwritten_bytes: usize) {
+        let mut state = self.state.borrow_mut();
+        state.dirty.retain(|waiting| *waiting != slot);
+        state.tails.discard_unwritten(unwritten_bytes);
+    }
+
+    /// Asserts the invariants that hold at every await point.
+    pub(in crate::shard) fn check(&self) {
+        let state = self.state.borrow();
+        assert!(state.dirty.len() <= self.table.borrow().slots().len(), "duplicate entry in the dirty queue");
+    }
+}
+
+impl BufferState {
+    fn new() -> Self {
+        BufferState {
+            tails: TailFrames::default(),
+            dirty: VecDeque::new(),
+            write_due: VecDeque::new(),
+            forced: VecDeque::new(),
+            force_below: 0,
+        }
+    }
+}

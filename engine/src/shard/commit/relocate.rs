@@ -1,0 +1,168 @@
+//! Journal failover: rewrites unacknowledged frames to another file after an I/O error.
+//!
+//! After a failed write or flush, the on-disk state of the frames in flight is unknown, and a later successful flush
+//! proves nothing about them. No further frame is acknowledged on that file. The frames are still in memory, so each
+//! commit worker parks its frame. They are then rewritten in order to a fresh file and acknowledged after its flush.
+//! The new header records the first rewritten sequence number, which invalidates the old file's frames from that number
+//! on.
+//!
+//! - If a journal write or flush fails, all frames in flight are rewritten.
+//! - If an extent write or flush fails, they are also rewritten, with the affected batches journaled in full. The
+//!   partition rejects appends until its segment is writable again.
+//! - If the fresh file fails too, the shard goes offline, keeps the frames, and retries every second.
+//!
+//! The failed file is never written again. A checkpoint is requested immediately, and the file is deleted once a
+//! checkpoint covers its acknowledged frames.
+
+use std::time::Duration;
+
+use super::state::Committer;
+use crate::base::Instant;
+use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
+use crate::journal::{BatchStorage, FILE_HEADER_BYTES, reframe};
+use crate::shard::health::causes::OfflineCause;
+use crate::shard::journal::flight::{InFlightFrame, middle_slices};
+use crate::shard::journal::frame_times::FrameTimes;
+
+/// The interval between attempts to find a writable journal file.
+const RELOCATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+impl<D: Disk> Committer<D> {
+    /// Sets an in-flight frame aside for rewriting. The worker that parks the last frame performs the failover.
+    pub(super) async fn park(&self, flight: InFlightFrame<D>) {
+        self.state.borrow_mut().parked.push(flight);
+        self.env.signals.committed.notify();
+        self.relocate_if_all_parked().await;
+    }
+
+    /// Fails over to another journal file if all frames in flight are parked.
+    pub(super) async fn relocate_if_all_parked(&self) {
+        let all_parked = {
+            let state = self.state.borrow();
+            state.parked.len() as u64 == self.journal.sequence() - 1 - self.journal.durable().0
+        };
+        if all_parked && !self.health.has_lost_directory() {
+            self.relocate_journal().await;
+        }
+    }
+
+    async fn relocate_journal(&self) {
+        let failed_file = { self.journal.fail_active_file() };
+        let mut tries = 0_u64;
+        while let Err(error) = self.try_relocate_journal().await {
+            tries += 1;
+            self.health.go_offline(OfflineCause::Journal, &error);
+            // Never reuse a file after a timeout: the write may still complete and overwrite newer data.
+            if error.fault == DiskFault::Timeout {
+                self.journal.discard_active_file();
+                self.journal.remove_failed_journals().await;
+            } else {
+                self.journal.free_active_file();
+            }
+            let retry_at = self.clock.now().mono.after(RELOCATE_RETRY_INTERVAL);
+            loop {
+                let ticked = self.env.signals.ticked.wait();
+                if self.health.is_closing() {
+                    return;
+                }
+                if self.clock.now().mono >= retry_at {
+                    break;
+                }
+                ticked.await;
+            }
+        }
+        self.journal.set_failed(false);
+        self.health.clear_offline_cause(OfflineCause::Journal);
+        let file = self.journal.active_file().map(|file| file.number);
+        tracing::warn!(core = self.env.core.0, left = ?failed_file, file, tries, "journal writes resumed in another file");
+        self.env.signals.committed.notify();
+        self.env.signals.commit_wakeup.notify();
+        self.env.signals.files.notify();
+        self.env.signals.capacity_freed.notify();
+        // Wake the checkpointer so that the failed file can be deleted.
+        self.env.signals.writer_wakeup.notify();
+    }
+
+    async fn try_relocate_journal(&self) -> DiskResult<()> {
+        // Extents that reach their segments do not have to be copied into the journal.
+        self.rewrite_parked_extents().await;
+        let first = self.journal.durable().0 + 1;
+        let bytes = {
+            let mut state = self.state.borrow_mut();
+            state.parked.sort_by_key(|flight| flight.sequence);
+            state.parked.iter().map(|flight| flight.reframed(1, 0).len()).sum()
+        };
+        let file = self.journal.fresh_journal(first, bytes).await?;
+        let (frames, mut at) = {
+            let state = self.state.borrow();
+            let mark = self.journal.flush_mark().min(first - 1);
+            let frames: Vec<(u64, Vec<u8>)> = state
+                .parked
+                .iter()
+                .map(|flight| (flight.sequence, flight.reframed(self.journal.incarnation(), mark)))
+                .collect();
+            (frames, FILE_HEADER_BYTES)
+        };
+        for (sequence, frame) in &frames {
+            let placed = self.journal.reserve(*sequence, frame.len());
+            assert!(
+                placed.is_some_and(|(_, position)| position == at),
+                "the new journal file must fit all parked frames"
+            );
+            self.buffer.write_padded(&file, at, frame).await?;
+            at += frame.len() as u64;
+        }
+        self.env.disk.flush(&file).await?;
+        if self.health.has_lost_directory() {
+            return Err(DiskError::found(DiskOp::Flush, FileName::core_dir(self.env.core)));
+        }
+        let durable = self.env.disk.now();
+        let parked = std::mem::take(&mut self.state.borrow_mut().parked);
+        for flight in parked {
+            self.journal.acknowledge(&flight.times(durable, durable, true), flight);
+        }
+        Ok(())
+    }
+
+    /// Rewrites the parked frames' extents that have not failed yet. Batches of failed extents are journaled in full.
+    async fn rewrite_parked_extents(&self) {
+        // No other task accesses the parked frames during failover.
+        let parked = std::mem::take(&mut self.state.borrow_mut().parked);
+        for flight in &parked {
+            if let Err(error) = self.write_extents(&flight.extents, false).await {
+                tracing::error!(%error, "failed to write a batch directly to its segment; writing it to the journal instead");
+            }
+        }
+        self.state.borrow_mut().parked = parked;
+    }
+}
+
+impl<D: Disk> InFlightFrame<D> {
+    /// Re-encodes the frame for another journal file, with the data of failed extents inlined.
+    fn reframed(&self, incarnation: u64, flush_mark: u64) -> Vec<u8> {
+        let mut frame = Vec::with_capacity(self.bytes as usize);
+        self.chunks.iter().for_each(|chunk| frame.extend_from_slice(chunk));
+        let extents = self.entries.iter().filter_map(|entry| match entry.stored {
+            BatchStorage::Extent(index) => Some((entry, &self.extents[index as usize])),
+            BatchStorage::Frame => None,
+        });
+        let extents: Vec<_> = extents.collect();
+        reframe(&frame, incarnation, flush_mark.min(self.sequence - 1), |i| {
+            let (entry, blocks) = extents[i];
+            let middle = || middle_slices(entry, blocks).iter().flat_map(|s| s.iter().copied()).collect();
+            blocks.failed.get().then(middle)
+        })
+    }
+
+    /// Builds the frame's commit timestamps.
+    pub(crate) fn times(&self, written: Instant, durable: Instant, flushed: bool) -> FrameTimes {
+        FrameTimes {
+            ticket: self.sequence,
+            sealed: self.sealed_at,
+            written,
+            durable,
+            bytes: self.bytes,
+            flushed,
+        }
+    }
+}

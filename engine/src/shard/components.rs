@@ -1,0 +1,226 @@
+//! Constructs and connects the components of a shard.
+
+use std::rc::Rc;
+
+use super::append::state::Appender;
+use super::buffer::state::WriteBuffer;
+use super::checkpoint::state::Checkpointer;
+use super::cleaner::state::Cleaner;
+use super::clock::state::ShardClock;
+use super::commit::state::Committer;
+use super::copier::state::SegmentCopier;
+use super::env::ShardEnv;
+use super::files::state::SegmentFiles;
+use super::health::state::Health;
+use super::host::state::PartitionHost;
+use super::journal::state::Journal;
+use super::quiesce::state::Quiescer;
+use super::reader::state::LogReader;
+use super::recycler::state::FileRecycler;
+use super::replica_log::state::ReplicaLog;
+use super::retention::state::Retention;
+use super::scrubber::state::Scrubber;
+use super::segment_reader::state::SegmentReader;
+use super::settings::CoreState;
+use super::space::state::SpaceMonitor;
+use super::table::state::PartitionTable;
+use super::truncation::state::Truncator;
+use super::verifier::state::SegmentVerifier;
+use super::writer::state::SegmentWriter;
+use crate::base::Now;
+use crate::io::Disk;
+use crate::partition::hosted::Partition;
+
+/// One core's partitions, journal and reads. Cloning gives another handle to the same shard.
+///
+/// Call [`recover`](super::recover), [`Shard::open`] and [`Shard::start_tasks`] once each, in that order, and
+/// [`Shard::close`] at shutdown.
+pub struct Shard<D: Disk> {
+    pub(super) inner: Rc<Components<D>>,
+}
+
+impl<D: Disk> Clone for Shard<D> {
+    fn clone(&self) -> Self {
+        Shard { inner: Rc::clone(&self.inner) }
+    }
+}
+
+/// The components of a shard, in dependency order.
+pub(super) struct Components<D: Disk> {
+    pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) clock: Rc<ShardClock<D>>,
+    pub(super) health: Rc<Health<D>>,
+    pub(super) table: Rc<PartitionTable<D>>,
+    pub(super) space: Rc<SpaceMonitor<D>>,
+    pub(super) buffer: Rc<WriteBuffer<D>>,
+    pub(super) journal: Rc<Journal<D>>,
+    pub(super) recycler: Rc<FileRecycler<D>>,
+    pub(super) files: Rc<SegmentFiles<D>>,
+    pub(super) segment_reader: Rc<SegmentReader<D>>,
+    pub(super) verifier: Rc<SegmentVerifier<D>>,
+    pub(super) reader: Rc<LogReader<D>>,
+    pub(super) writer: Rc<SegmentWriter<D>>,
+    pub(super) committer: Rc<Committer<D>>,
+    pub(super) appender: Rc<Appender<D>>,
+    pub(super) checkpointer: Rc<Checkpointer<D>>,
+    pub(super) cleaner: Rc<Cleaner<D>>,
+    pub(super) scrubber: Rc<Scrubber<D>>,
+    pub(super) quiescer: Rc<Quiescer<D>>,
+    pub(super) truncator: Rc<Truncator<D>>,
+    pub(super) copier: Rc<SegmentCopier<D>>,
+    pub(super) retention: Rc<Retention<D>>,
+    pub(super) replica_log: Rc<ReplicaLog<D>>,
+    pub(super) host: Rc<PartitionHost<D>>,
+}
+
+impl<D: Disk> Shard<D> {
+    /// Builds a shard without journal files, for recovery to replay into. [`Shard::open`] applies the settings later.
+    ///
+    /// A component can only receive components that were built before it, which rules out call cycles.
+    pub(super) fn assemble(disk: D, core: CoreState, now: Now) -> Shard<D> {
+        let env = ShardEnv::new(disk, core.core);
+        let clock = ShardClock::new(&env, now);
+        let health = Health::new(&env);
+        let table = PartitionTable::new(&env);
+        let space = SpaceMonitor::new(&env, &clock);
+        let buffer = WriteBuffer::new(&env, &health, &table);
+        let journal = Journal::new(&env, &clock, &health, &table, &space, &buffer, &core);
+        let recycler = FileRecycler::new(&env, &clock, &health, &table, &space, &journal);
+        let files = SegmentFiles::new(&env, &table, &buffer, &journal);
+        let segment_reader = SegmentReader::new(&env, &clock, &health, &table, &buffer, &files);
+        let verifier = SegmentVerifier::new(&env, &clock, &table, &segment_reader);
+        let reader = LogReader::new(&env, &clock, &health, &table, &files, &segment_reader, &verifier);
+        let writer = SegmentWriter::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &space,
+            &buffer,
+            &recycler,
+            &files,
+            &segment_reader,
+            &verifier,
+        );
+        let committer = Committer::new(&env, &clock, &health, &table, &buffer, &journal, &writer);
+        let appender = Appender::new(&env, &clock, &health, &table, &space, &buffer, &journal, &recycler);
+        let checkpointer = Checkpointer::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &space,
+            &buffer,
+            &journal,
+            &files,
+            &writer,
+            core.checkpoint_generation,
+        );
+        let cleaner = Cleaner::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &space,
+            &buffer,
+            &recycler,
+            &files,
+            &segment_reader,
+            &verifier,
+            &reader,
+            &checkpointer,
+        );
+        let scrubber = Scrubber::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &buffer,
+            &recycler,
+            &segment_reader,
+            &verifier,
+            &reader,
+            &writer,
+        );
+        let quiescer = Quiescer::new(&env, &clock, &health, &table, &buffer, &journal, &files, &cleaner);
+        let truncator = Truncator::new(
+            &env,
+            &clock,
+            &table,
+            &journal,
+            &recycler,
+            &files,
+            &segment_reader,
+            &verifier,
+            &reader,
+            &checkpointer,
+            &quiescer,
+        );
+        let copier = SegmentCopier::new(
+            &env, &clock, &health, &table, &space, &buffer, &recycler, &files, &writer, &quiescer, &truncator,
+        );
+        let retention = Retention::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &space,
+            &buffer,
+            &journal,
+            &recycler,
+            &segment_reader,
+            &writer,
+            &copier,
+        );
+        let replica_log =
+            ReplicaLog::new(&env, &table, &buffer, &reader, &committer, &appender, &truncator, &copier);
+        let host = PartitionHost::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &buffer,
+            &journal,
+            &recycler,
+            &files,
+            &segment_reader,
+            &checkpointer,
+            &quiescer,
+            &copier,
+        );
+        for (hosted, stored) in core.partitions {
+            env.retain_topic_name(&hosted);
+            let mut table = table.borrow_mut();
+            let partition = Partition::from_state(hosted, stored, table.shared_settings());
+            table.insert(partition);
+        }
+        Shard {
+            inner: Rc::new(Components {
+                env,
+                clock,
+                health,
+                table,
+                space,
+                buffer,
+                journal,
+                recycler,
+                files,
+                segment_reader,
+                verifier,
+                reader,
+                writer,
+                committer,
+                appender,
+                checkpointer,
+                cleaner,
+                scrubber,
+                quiescer,
+                truncator,
+                copier,
+                retention,
+                replica_log,
+                host,
+            }),
+        }
+    }
+}

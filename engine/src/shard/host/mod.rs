@@ -1,0 +1,11 @@
+//! Adds partitions to the shard, removes them, and moves them between cores.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `PartitionHost` type and its dependencies |
+//! | `hand_over` | The shard operations that move a partition between two running cores |
+//! | `hosting` | Creates, reconfigures and deletes the partitions of a shard |
+
+pub(super) mod hand_over;
+pub(super) mod hosting;
+pub(super) mod state;

@@ -1,0 +1,13 @@
+//! Copies acknowledged batches to their segments, rolls segments and handles their I/O errors.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `SegmentWriter` type, its state and its invariants |
+//! | `failed_flush` | Recovers the active segment after a failed flush |
+//! | `shutdown` | Seals the active segments and writes the partition metadata files at a clean shutdown |
+//! | `write` | The segment writer: copies acknowledged batches from memory to their segment files |
+
+pub(super) mod failed_flush;
+pub(super) mod shutdown;
+pub(super) mod state;
+pub(super) mod write;
