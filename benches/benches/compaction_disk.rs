@@ -41,12 +41,18 @@ async fn run(dir: PathBuf, codec: Codec, keys: u64) {
         min_cleanable_dirty_ppm: 0,
         ..TopicSettings::default()
     };
-    let hosted = HostedPartition { key, core: CoreId(0), leader_epoch: LeaderEpoch(0), settings };
+    let hosted = HostedPartition {
+        topic_name: "test".to_owned(),
+        key,
+        core: CoreId(0),
+        leader_epoch: LeaderEpoch(0),
+        settings,
+    };
     let mut recovered = recover(&disk, &[hosted], 1, now()).await.expect("recovered");
     let shard = recovered.cores.remove(0).open(ShardSettings::default(), now()).await.expect("open");
     let cleaner = |enabled| {
         let backoff = Duration::from_secs(1);
-        shard.set_cleaner(CleanerSettings { enabled, backoff, ..CleanerSettings::default() });
+        shard.cleaner().set_cleaner(CleanerSettings { enabled, backoff, ..CleanerSettings::default() });
     };
     cleaner(false);
     let (commits, writer, clean, clock) = (shard.clone(), shard.clone(), shard.clone(), shard.clone());
@@ -56,7 +62,8 @@ async fn run(dir: PathBuf, codec: Codec, keys: u64) {
             clock.tick(now());
         }
     };
-    let jobs = join4(commits.run_commits(), writer.run_writer(), clean.run_cleaner(), ticks);
+    let jobs =
+        join4(commits.committer().run_commits(), writer.run_writer(), clean.cleaner().run_cleaner(), ticks);
     select(pin!(jobs), pin!(measure(&shard, key, codec, keys, &cleaner))).await;
 }
 
@@ -86,7 +93,7 @@ async fn measure(
         }
     }
     shard.until_durable(ticket.expect("something was written")).await.expect("durable");
-    let before = shard.log_bytes(key).expect("hosted");
+    let before = shard.table().log_bytes(key).expect("hosted");
     cleaner(true);
     let (began, busy) = (Instant::now(), cpu());
     while shard.stats().compactions == 0 {
@@ -108,7 +115,7 @@ async fn measure(
         mb(stats.compaction_bytes_read),
         mb(stats.compaction_bytes_written),
         stats.compaction_records_dropped,
-        mb(shard.log_bytes(key).expect("hosted")),
+        mb(shard.table().log_bytes(key).expect("hosted")),
     );
     shard.close(now()).await.expect("closed");
 }

@@ -34,6 +34,7 @@ impl Bench {
         let disk = NullDisk::new(POOL);
         let hosted: Vec<HostedPartition> = (0..PARTITIONS)
             .map(|index| HostedPartition {
+                topic_name: "test".to_owned(),
                 key: key(index),
                 core: CoreId(0),
                 leader_epoch: LeaderEpoch(0),
@@ -49,7 +50,7 @@ impl Bench {
         let (commits, writer) = (shard.clone(), shard.clone());
         Bench {
             shard,
-            commits: Box::pin(async move { commits.run_commits().await }),
+            commits: Box::pin(async move { commits.committer().run_commits().await }),
             writer: Box::pin(async move { writer.run_writer().await }),
             next: 0,
             newest: [Offset::ZERO; PARTITIONS as usize],

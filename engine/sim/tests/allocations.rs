@@ -70,6 +70,7 @@ fn a_warm_append_commit_and_hot_read_allocate_nothing() {
     let now = Now::default();
     let hosted: Vec<HostedPartition> = (0..PARTITIONS as usize)
         .map(|index| HostedPartition {
+            topic_name: "test".to_owned(),
             key: key(index),
             core: CoreId(0),
             leader_epoch: LeaderEpoch(0),
@@ -83,7 +84,7 @@ fn a_warm_append_commit_and_hot_read_allocate_nothing() {
     for part in hosted.iter().filter(|p| shard.bounds(p.key).is_err()) {
         shard.create(part.clone());
     }
-    let mut commits = Job(Box::pin(shard.run_commits()));
+    let mut commits = Job(Box::pin(shard.committer().run_commits()));
     let mut writer = Job(Box::pin(shard.run_writer()));
 
     let value = [5_u8; 16_000];

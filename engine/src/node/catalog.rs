@@ -189,6 +189,7 @@ fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<To
 pub(crate) fn hosted(node: &Node, entry: &TopicEntry, key: PartitionKey) -> HostedPartition {
     let partition = &entry.topic.partitions[key.index as usize];
     HostedPartition {
+        topic_name: entry.topic.name.clone(),
         key,
         core: node.core_of(partition),
         leader_epoch: partition.leader_epoch,

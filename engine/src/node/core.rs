@@ -202,7 +202,7 @@ impl<R: Runtime> Core<R> {
     /// timestamps.
     #[must_use]
     pub fn now(&self) -> Now {
-        self.shard.present(self.runtime.now()).now
+        self.shard.clock().present(self.runtime.now()).now
     }
 
     /// The latest cluster metadata that this core has applied.
@@ -239,7 +239,7 @@ impl<R: Runtime> Core<R> {
         }
         for entry in old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
             self.delete_topic_offsets(&entry.topic.name);
-            entry.topic.keyed().for_each(|(key, _)| self.shard.forget_moved(key));
+            entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
             for key in self.own_partitions(entry) {
                 let (core, topic) = (self.clone(), entry.topic.name.clone());
                 self.runtime.spawn(async move {
@@ -275,7 +275,7 @@ impl<R: Runtime> Core<R> {
                         if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
                             return;
                         }
-                        if !self.shard.complete_move_out(key) {
+                        if !self.shard.host().complete_move_out(key) {
                             // The move was committed, but the task that proposed it never learned the outcome.
                             let partition = &entry.topic.partitions[key.index as usize];
                             self.move_partition(key, self.node.core_of(partition));

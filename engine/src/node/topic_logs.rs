@@ -27,7 +27,7 @@ impl<R: Runtime> Core<R> {
             let logs: Vec<(i32, LogStats)> = local
                 .filter_map(|(index, _)| {
                     let key = PartitionKey { topic: entry.topic.id, index };
-                    Some((index, self.shard.log_stats(key)?))
+                    Some((index, self.shard.table().log_stats(key)?))
                 })
                 .collect();
             if !logs.is_empty() {

@@ -118,8 +118,8 @@ impl Board {
             }
         }
         report.leads_quorum = core.leads_quorum();
-        report.clock = core.shard.clock_report(clock::now());
-        report.scrub = core.shard.scrub_report();
+        report.clock = core.shard.clock().clock_report(clock::now());
+        report.scrub = core.shard.scrubber().scrub_report();
         let damaged = report.shard.corrupt_ranges + report.shard.partitions_quarantined > 0;
         if damaged || !report.damage.is_empty() {
             report.damage = damage::lines(core).into();

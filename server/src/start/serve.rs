@@ -306,7 +306,7 @@ async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
     loop {
         let word = board.clock_word(&core);
         if word.is_some() {
-            core.shard.accept_clock(clock::now());
+            core.shard.clock().accept_clock(clock::now());
         }
         board.publish(&core, net.connections());
         if let Some(word) = word {

@@ -153,7 +153,7 @@ impl Machine {
             for core in cores {
                 let shard = core.open(settings.clone(), world.now()).await;
                 let shard = shard.map_err(|e| format!("open: {e}"))?;
-                shard.set_cleaner(cleaner);
+                shard.cleaner().set_cleaner(cleaner);
                 shards.push(shard);
             }
             Ok((shards, report))

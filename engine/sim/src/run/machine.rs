@@ -208,7 +208,7 @@ impl Machine {
             Act::Housekeep => {
                 for shard in &life.shards {
                     let (shard, world) = (shard.clone(), world.clone());
-                    world.clone().spawn(async move { shard.apply_retention(world.now()).await });
+                    world.clone().spawn(async move { shard.retention().apply_retention(world.now()).await });
                 }
             }
             Act::Jump { ms } => {

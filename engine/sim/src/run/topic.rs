@@ -422,7 +422,7 @@ impl Topic {
         let before = (asked < bounds.high_watermark).then_some(asked);
         self.ledger.borrow_mut().ask_start(asked, before.is_none());
         let cuts = self.ledger.borrow().cuts;
-        let answer = shard.delete_records(&[DeleteRecords { key, before }]).await.pop();
+        let answer = shard.retention().delete_records(&[DeleteRecords { key, before }]).await.pop();
         match answer.expect("an answer for the one that was asked") {
             Ok(start) => {
                 world.note(&[4, start.0 as u64], || format!("{key} starts at {start}"));
@@ -451,7 +451,7 @@ impl Topic {
         self.rewind(cut);
         let (mut next, mut waits) = (bounds.log_start.0, 0);
         while next < bounds.high_watermark.0 {
-            let epoch = shard.epoch_at(key, Offset(next));
+            let epoch = shard.reader().epoch_at(key, Offset(next));
             let written = self.ledger.borrow().epoch_of(next);
             if epoch != written {
                 return Err(told(format!("offset {next} is of epoch {epoch:?}, written under {written:?}")));
@@ -486,7 +486,7 @@ impl Topic {
         }
         self.ledger.borrow().read_whole().map_err(told)?;
         for (epoch, end) in self.ledger.borrow().epoch_ends() {
-            let known = shard.epoch_end(key, epoch).map_err(|e| told(e.to_string()))?;
+            let known = shard.reader().epoch_end(key, epoch).map_err(|e| told(e.to_string()))?;
             if known.map(|known| (known.epoch, known.end.0)) != Some((epoch, end)) {
                 return Err(told(format!(
                     "epoch {epoch:?} ended at {end}, and is said to have at {known:?}"
@@ -531,7 +531,8 @@ impl Topic {
         }
         let time =
             times[world.random(|r| r.index(times.len()))] + world.random(|r| r.within(0..3)) as i64 - 1;
-        let found = shard.offset_for_time(self.key(), WallMs(time).0).await.map_err(|e| e.to_string())?;
+        let found =
+            shard.reader().offset_for_time(self.key(), WallMs(time).0).await.map_err(|e| e.to_string())?;
         let (found, expected) = (found.map(|f| f.offset.0), self.ledger.borrow().offset_since(time));
         if found == expected {
             return Ok(());

@@ -57,7 +57,13 @@ impl TopicPlan {
         let producer = (!relaxed && random.coin()).then_some(ProducerId(100 + n as i64));
         let big = n == 0 && settings.segment_bytes > BIG_BYTES && random.coin();
         let extents = settings.segment_bytes >= SEGMENT_BYTES_EXTENT && random.coin();
-        let hosted = HostedPartition { key, core, leader_epoch: LeaderEpoch(0), settings };
+        let hosted = HostedPartition {
+            topic_name: "test".to_owned(),
+            key,
+            core,
+            leader_epoch: LeaderEpoch(0),
+            settings,
+        };
         TopicPlan { hosted, producer, big, extents, keys }
     }
 

@@ -16,7 +16,7 @@ const WRITTEN_WITHIN: u32 = 30;
 
 /// What background work came to when a life ends: on a disk that `works` none of it fails or finds damage.
 pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut Story) -> Finding {
-    let (stats, scrub) = (shard.stats(), shard.scrub_report());
+    let (stats, scrub) = (shard.stats(), shard.scrubber().scrub_report());
     story.compactions += stats.compactions;
     story.scrubbed += u64::from(scrub.pass > 0);
     if !works {
@@ -39,7 +39,7 @@ pub(super) async fn see_time_written(world: World, shard: Shard<SimDisk>) -> Fin
     while !world.has_errors() {
         // Looks are counted and not time: where it passes at once, the shard had none to write.
         world.sleep(LOOK).await;
-        let held = shard.clock_report(world.now()).held;
+        let held = shard.clock().clock_report(world.now()).held;
         let is_written = world.remembered().map(|time| time.held) == Some(held);
         differs = if is_written { 0 } else { differs + 1 };
         if differs > WRITTEN_WITHIN {

@@ -38,7 +38,10 @@ impl Cluster {
     /// Where the replica of a broker begins, and up to where it shows what it has.
     fn bounds(&self, machine: usize, key: PartitionKey) -> (Offset, Offset) {
         let cores = &self.nodes[machine].as_ref().expect("it runs").cores;
-        let ends = cores.iter().find_map(|core| core.shard.replica_offsets(key)).expect("it has a replica");
+        let ends = cores
+            .iter()
+            .find_map(|core| core.shard.replica_log().replica_offsets(key))
+            .expect("it has a replica");
         (ends.log_start, ends.high_watermark)
     }
 

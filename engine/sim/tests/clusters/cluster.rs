@@ -347,7 +347,7 @@ impl Cluster {
         let cores = &self.nodes[machine].as_ref().expect("it runs").cores;
         let catalog = cores[0].catalog();
         let key = PartitionKey { topic: catalog.image().topic(name).expect("it was created").id, index: 0 };
-        cores.iter().find_map(|core| core.shard.replica_offsets(key))
+        cores.iter().find_map(|core| core.shard.replica_log().replica_offsets(key))
     }
 
     /// Sends a record once, and waits for all replicas. `None` if it was refused, or nobody answered.

@@ -162,7 +162,8 @@ fn a_follower_keeps_its_log_while_the_leader_has_undetected_corruption() {
     cluster.start_all();
     cluster.universe.pass(WHOLE);
     let (shard, key) = replica(&cluster, LATE, TOPIC);
-    let read = async move { shard.read_for_replica(key, Offset(2), 0).await.expect("readable") };
+    let read =
+        async move { shard.replica_log().read_for_replica(key, Offset(2), 0).await.expect("readable") };
     let batch = sim::joined(&cluster.universe.run_until(LATE, read).slices);
     assert!(batch.windows(9).any(|window| window == b"only copy"), "the follower discarded the record");
 }
@@ -176,7 +177,7 @@ fn a_follower_learns_leader_epochs_from_a_compacted_log() {
     check_replicas(&mut cluster, &["committed", "filler"]);
     let epochs = |machine| {
         let (shard, key) = replica(&cluster, machine, TOPIC);
-        (0..).map_while(|offset| shard.epoch_at(key, Offset(offset))).collect::<Vec<_>>()
+        (0..).map_while(|offset| shard.reader().epoch_at(key, Offset(offset))).collect::<Vec<_>>()
     };
     assert_ne!(epochs(1).first(), epochs(1).last());
     assert_eq!(epochs(0), epochs(1));

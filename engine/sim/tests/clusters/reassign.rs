@@ -42,7 +42,7 @@ impl Cluster {
     fn has_files(&self, machine: usize, name: &'static str) -> bool {
         let core = self.nodes[machine].as_ref().expect("it runs").cores[0].clone();
         let topic = core.catalog().image().topic(name).expect("it is there").id;
-        let there = async move { core.shard.partitions_with_files(topic).await };
+        let there = async move { core.shard.host().partitions_with_files(topic).await };
         !self.universe.run_until(machine, there).expect("a sound disk").is_empty()
     }
 

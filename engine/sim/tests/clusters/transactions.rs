@@ -91,5 +91,5 @@ fn a_verification_covers_only_its_own_producer() {
         [ErrorCode::InvalidProducerEpoch, ErrorCode::InvalidProducerIdMapping, ErrorCode::None]
     );
     let (shard, key) = replica(&cluster, 0, "orders");
-    assert_eq!(shard.open_transaction(key, unknown.id), None);
+    assert_eq!(shard.appender().open_transaction(key, unknown.id), None);
 }

@@ -95,7 +95,8 @@ pub(crate) fn marker_errors(body: &[u8]) -> Vec<ErrorCode> {
 pub(crate) fn replica(cluster: &Cluster, machine: usize, name: &str) -> (Shard<SimDisk>, PartitionKey) {
     let cores = &cluster.nodes[machine].as_ref().expect("it runs").cores;
     let key = PartitionKey { topic: cores[0].catalog().image().topic(name).expect("it exists").id, index: 0 };
-    let core = cores.iter().find(|core| core.shard.replica_offsets(key).is_some()).expect("a replica");
+    let core =
+        cores.iter().find(|core| core.shard.replica_log().replica_offsets(key).is_some()).expect("a replica");
     (core.shard.clone(), key)
 }
 
@@ -113,7 +114,7 @@ pub(crate) fn contents(cluster: &Cluster, machine: usize, name: &str) -> Content
     cluster.universe.run_until(machine, async move {
         let (mut contents, mut is_live) = (Contents::default(), BTreeMap::new());
         let mut next = shard.bounds(key).expect("hosted").log_start;
-        while Some(next) < shard.last_stable_offset(key) {
+        while Some(next) < shard.appender().last_stable_offset(key) {
             let mut fetched = shard.read_committed(key, next, 1 << 20, true).await.expect("readable");
             let (bytes, mut aborting) = (joined(&fetched.slices), BTreeSet::new());
             let mut rest = &bytes[..];

@@ -45,15 +45,15 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) {
 /// Rounds of retention, far enough apart for what one asks the next for; the log's start after them.
 async fn retain(world: &World, shard: &Shard<SimDisk>) -> Offset {
     for _ in 0..8 {
-        shard.save_time_if_due(world.now()).await.expect("a disk that works");
-        shard.apply_retention(world.now()).await;
+        shard.clock().save_time_if_due(world.now()).await.expect("a disk that works");
+        shard.retention().apply_retention(world.now()).await;
         world.sleep(Duration::from_secs(1)).await;
     }
     shard.bounds(key(0)).expect("hosted").log_start
 }
 
 fn is_held(world: &World, shard: &Shard<SimDisk>) -> bool {
-    shard.clock_report(world.now()).held
+    shard.clock().clock_report(world.now()).held
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_jump_deletes_nothing_until_it_is_accepted() {
         // Records that come meanwhile carry the clock's time, and are no older for it.
         fill(&inner, &shard).await;
         assert_eq!(retain(&inner, &shard).await, Offset(0));
-        shard.accept_clock(inner.now());
+        shard.clock().accept_clock(inner.now());
         assert!(!is_held(&inner, &shard));
         let start = retain(&inner, &shard).await;
         assert!(start > Offset(0) && start <= Offset(10), "{start}: the old ones and none of the new");
@@ -92,7 +92,7 @@ fn time_goes_on_under_a_jump_and_after_a_steady_day_it_is_believed() {
         retain(&inner, &shard).await;
         assert!(!is_held(&inner, &shard));
         let now = inner.now();
-        assert_eq!(shard.trusted_time(now), now.wall);
+        assert_eq!(shard.clock().trusted_time(now), now.wall);
     });
 }
 
@@ -173,7 +173,7 @@ fn a_jump_takes_no_tombstone_and_compacts_nothing_early() {
             ..TopicSettings::default()
         };
         let shard = open(&inner, settings, true).await;
-        shard.set_cleaner(CleanerSettings {
+        shard.cleaner().set_cleaner(CleanerSettings {
             backoff: Duration::from_millis(100),
             ..CleanerSettings::default()
         });
@@ -197,7 +197,7 @@ fn a_jump_takes_no_tombstone_and_compacts_nothing_early() {
         rounds(6).await;
         assert!(shard.stats().compactions > before);
         assert!(has_tombstone(&first().await), "a day that never was is none");
-        shard.accept_clock(inner.now());
+        shard.clock().accept_clock(inner.now());
         rounds(6).await;
         assert!(!has_tombstone(&first().await));
     });

@@ -115,10 +115,10 @@ fn the_scrub_finds_what_rots_on_the_disk_while_readers_have_it_in_memory() {
         assert_eq!(fills(shard, key(0)).await, [0, 1, 2]);
         let segment = w.files(|name| name.ends_with(".log")).remove(0).0;
         assert!(w.harm(&segment, 900_000 / BLOCK, Harm::Bit));
-        shard.set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
+        shard.scrubber().set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
         w.run_clock(shard, Duration::from_millis(20));
         w.sleep(Duration::from_secs(2)).await;
-        let report = shard.scrub_report();
+        let report = shard.scrubber().scrub_report();
         assert_eq!((report.pass, report.in_progress, report.corrupt_ranges), (1, false, 1));
     });
 }

@@ -22,25 +22,25 @@ fn a_wait_for_the_high_watermark_fails_once_the_leadership_has_ended() {
         World::new(1).run(async move |w| {
             let (shard, _) =
                 open(&w, 8 << 20, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
-            shard.set_role(key(0), Role::Leader, LeaderEpoch(5));
+            shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(5));
             produce(&w, &shard, key(0), &batch(1, 50)).await;
             let waits = join(
-                shard.until_committed(key(0), LeaderEpoch(5), Offset(1)),
-                shard.until_log_committed(key(0)),
+                shard.replica_log().until_committed(key(0), LeaderEpoch(5), Offset(1)),
+                shard.replica_log().until_log_committed(key(0)),
             );
             let change = async {
                 w.sleep(Duration::from_millis(10)).await;
-                shard.set_role(key(0), role, LeaderEpoch(epoch));
-                shard.raise_high_watermark(key(0), Offset(1));
+                shard.replica_log().set_role(key(0), role, LeaderEpoch(epoch));
+                shard.replica_log().raise_high_watermark(key(0), Offset(1));
             };
             assert_eq!(
                 join(waits, change).await.0,
                 (is_committed, is_committed),
                 "{role:?} in epoch {epoch}"
             );
-            shard.withdraw(key(0));
+            shard.host().withdraw(key(0));
             assert_eq!(
-                shard.commit_position(key(0)),
+                shard.replica_log().commit_position(key(0)),
                 Some((LeaderEpoch(-1), Offset::ZERO)),
                 "a removed replica"
             );

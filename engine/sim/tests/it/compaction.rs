@@ -51,7 +51,7 @@ async fn open(world: &World, topic: &TopicSettings) -> Shard<SimDisk> {
 }
 
 fn cleaner(shard: &Shard<SimDisk>, enabled: bool) {
-    shard.set_cleaner(CleanerSettings {
+    shard.cleaner().set_cleaner(CleanerSettings {
         enabled,
         backoff: Duration::from_millis(1),
         ..CleanerSettings::default()
@@ -197,13 +197,13 @@ fn a_compacted_log_is_the_fold_of_what_was_written_and_reads_from_every_offset()
         let shard = open(&inner, &settings()).await;
         let before = read(&shard, &told).await;
         assert_eq!(before, told, "nothing is compacted yet");
-        let bytes = shard.log_bytes(key(0)).expect("hosted");
+        let bytes = shard.table().log_bytes(key(0)).expect("hosted");
         cleaner(&shard, true);
         until_compacted(&inner, &shard).await;
         let left = read(&shard, &told).await;
         check_latest(&left, &told);
         check_compacted(&inner.disk(MIB), &left, &told).await;
-        assert!(shard.log_bytes(key(0)).expect("hosted") * 2 < bytes);
+        assert!(shard.table().log_bytes(key(0)).expect("hosted") * 2 < bytes);
         let end = shard.bounds(key(0)).expect("hosted").high_watermark.0;
         for from in 0..end {
             let fetched = shard.read(key(0), Offset(from), 1, true).await.expect("readable");
@@ -211,7 +211,7 @@ fn a_compacted_log_is_the_fold_of_what_was_written_and_reads_from_every_offset()
             let header = BatchHeader::peek(&bytes).expect("a batch");
             assert!(header.last_offset().0 >= from, "from {from}");
             // Every time is found, or the first after it that is left.
-            let found = shard.offset_for_time(key(0), 1_000 + from).await.expect("asked");
+            let found = shard.reader().offset_for_time(key(0), 1_000 + from).await.expect("asked");
             let expected = left.range(from..).next().map(|(offset, _)| *offset);
             assert_eq!(found.map(|f| f.offset.0), expected, "the time of {from}");
         }
@@ -336,7 +336,8 @@ fn readers_go_on_while_files_change_their_names() {
                 for _ in 0..15 {
                     check_latest(&read(&shard, &told).await, &told);
                     for offset in (n..150).step_by(13) {
-                        let found = shard.offset_for_time(key(0), 1_000 + offset).await.expect("asked");
+                        let found =
+                            shard.reader().offset_for_time(key(0), 1_000 + offset).await.expect("asked");
                         assert!(found.is_some_and(|f| f.offset.0 >= offset));
                     }
                     world.sleep(Duration::from_micros(300)).await;
@@ -471,9 +472,9 @@ fn deleted_records_and_retention_go_on_beside_it() {
         let shard = open(&inner, &topic).await;
         cleaner(&shard, true);
         let want = DeleteRecords { key: key(0), before: Some(Offset(40)) };
-        assert_eq!(shard.delete_records(&[want]).await, [Ok(Offset(40))]);
+        assert_eq!(shard.retention().delete_records(&[want]).await, [Ok(Offset(40))]);
         until_compacted(&inner, &shard).await;
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         let bounds = shard.bounds(key(0)).expect("hosted");
         assert_eq!(bounds.log_start, Offset(40));
         let kept: Told = told.range(40..).map(|(o, v)| (*o, v.clone())).collect();
@@ -481,8 +482,8 @@ fn deleted_records_and_retention_go_on_beside_it() {
         let old = TopicSettings { retention_ms: Some(1), ..topic.clone() };
         shard.update(key(0), old);
         inner.sleep(Duration::from_secs(1)).await;
-        shard.apply_retention(inner.now()).await;
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         let bounds = shard.bounds(key(0)).expect("hosted");
         assert_eq!(bounds.log_start, bounds.high_watermark, "all of it was older than a millisecond");
         let compacted = TopicSettings { cleanup: Cleanup::Compact, ..topic };
@@ -537,7 +538,7 @@ fn what_was_deleted_does_not_come_back_with_a_load_that_compaction_overtakes() {
         append(0, None).await;
         roll(2).await;
         let (mut load, mut is_there, mut reads) = (LogLoader::new(key(0)), Vec::new(), 0);
-        while let Some(bytes) = load.next(&shard).await.expect("readable") {
+        while let Some(bytes) = load.next(shard.reader()).await.expect("readable") {
             let mut rest = &bytes[..];
             while let Some(header) = BatchHeader::peek(rest) {
                 let (batch, after) = rest.split_at(header.total_bytes().expect("whole"));

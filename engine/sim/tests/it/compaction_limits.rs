@@ -43,7 +43,7 @@ fn on_batches_of<F: Future<Output = ()> + 'static>(
         };
         let hosted = hosted(1, &topic);
         let (shard, _) = storage::open(&inner, 8 * MIB as usize, &hosted, ShardSettings::default()).await;
-        shard.set_cleaner(limits(false));
+        shard.cleaner().set_cleaner(limits(false));
         inner.run_cleaner(&shard);
         inner.run_clock(&shard, Duration::from_millis(5));
         fill(&inner, &shard, batch_records).await;
@@ -93,7 +93,7 @@ async fn moved_within(world: &World, shard: &Shard<SimDisk>, rate: u64, seconds:
 fn compaction_reads_and_writes_no_faster_than_its_limit_and_no_slower() {
     on_filled(async |world, shard| {
         let rate = 500_000;
-        shard.set_cleaner(CleanerSettings { io_bytes_per_second: rate, ..limits(true) });
+        shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: rate, ..limits(true) });
         let moved = moved_within(&world, &shard, rate, 10, rate).await;
         assert!(moved >= rate * 10, "{moved}");
         assert_eq!(shard.stats().compactions, 0, "it is at work");
@@ -104,12 +104,12 @@ fn compaction_reads_and_writes_no_faster_than_its_limit_and_no_slower() {
 fn another_limit_holds_from_the_moment_it_is_set() {
     on_filled(async |world, shard| {
         let (slow, fast) = (200_000, 1_000_000);
-        shard.set_cleaner(CleanerSettings { io_bytes_per_second: slow, ..limits(true) });
+        shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: slow, ..limits(true) });
         moved_within(&world, &shard, slow, 5, slow).await;
-        shard.set_cleaner(CleanerSettings { io_bytes_per_second: fast, ..limits(true) });
+        shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: fast, ..limits(true) });
         let moved = moved_within(&world, &shard, fast, 5, 0).await;
         assert!(moved > 3 * fast, "{moved}");
-        shard.set_cleaner(limits(true));
+        shard.cleaner().set_cleaner(limits(true));
         until_compacted(&world, &shard).await;
     });
 }
@@ -117,15 +117,15 @@ fn another_limit_holds_from_the_moment_it_is_set() {
 #[test]
 fn a_round_ends_when_compaction_is_turned_off_and_begins_anew_when_it_is_turned_on() {
     on_filled(async |world, shard| {
-        shard.set_cleaner(CleanerSettings { io_bytes_per_second: 100_000, ..limits(true) });
+        shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: 100_000, ..limits(true) });
         world.sleep(Duration::from_secs(20)).await;
         assert!(moved(&shard) > 0);
-        shard.set_cleaner(limits(false));
+        shard.cleaner().set_cleaner(limits(false));
         world.sleep(LOOK).await;
         let before = moved(&shard);
         world.sleep(Duration::from_secs(60)).await;
         assert_eq!((moved(&shard), shard.stats().compactions), (before, 0), "nothing goes on");
-        shard.set_cleaner(limits(true));
+        shard.cleaner().set_cleaner(limits(true));
         until_compacted(&world, &shard).await;
         assert_eq!(latest(&shard).await.len() as i64, KEYS);
     });
@@ -137,7 +137,7 @@ fn memory_for_few_keys_takes_more_rounds_and_leaves_the_same_log() {
     on_filled(async |world, shard| {
         // Room for a third of the keys, nine tenths of it used.
         let dedupe_bytes = KEYS as u64 / 3 * SLOT_BYTES * 10 / 9;
-        shard.set_cleaner(CleanerSettings { dedupe_bytes, ..limits(true) });
+        shard.cleaner().set_cleaner(CleanerSettings { dedupe_bytes, ..limits(true) });
         until_compacted(&world, &shard).await;
         // Each round notes a thousand keys; their records come one after the other.
         let closed = shard.stats().compactions as i64;
@@ -151,7 +151,7 @@ fn memory_for_few_keys_takes_more_rounds_and_leaves_the_same_log() {
 fn batches_longer_than_what_is_read_at_once_are_compacted_like_others() {
     for batch_records in [150, 300, 700, 1_000] {
         on_batches_of(batch_records, async |world, shard| {
-            shard.set_cleaner(limits(true));
+            shard.cleaner().set_cleaner(limits(true));
             until_compacted(&world, &shard).await;
             assert_eq!(latest(&shard).await.len() as i64, KEYS);
             assert_eq!(shard.stats().compaction_errors, 0);
@@ -191,7 +191,7 @@ async fn latest(shard: &Shard<SimDisk>) -> BTreeMap<Vec<u8>, i64> {
 #[test]
 fn a_log_is_cut_while_it_is_compacted() {
     on_filled(|world, shard| async move {
-        shard.set_cleaner(CleanerSettings { io_bytes_per_second: MIB, ..limits(true) });
+        shard.cleaner().set_cleaner(CleanerSettings { io_bytes_per_second: MIB, ..limits(true) });
         world.sleep(LOOK).await;
         assert!(moved(&shard) > 0 && shard.stats().compactions == 0, "a round is under way");
         let (to, cutting) = (Offset(RECORDS - BATCH_RECORDS), shard.clone());

@@ -43,18 +43,19 @@ async fn follower(world: &World) -> Shard<SimDisk> {
     let (shard, report) = open(world, POOL, &hosted(1, &settings), journals(1 << 20)).await;
     assert!(report.partitions_quarantined.is_empty());
     world.run_clock(&shard, Duration::from_millis(50));
-    shard.set_role(key(0), Role::Follower, EPOCH);
+    shard.replica_log().set_role(key(0), Role::Follower, EPOCH);
     shard
 }
 
 fn end(shard: &Shard<SimDisk>) -> i64 {
-    shard.replica_offsets(key(0)).expect("hosted").durable.0
+    shard.replica_log().replica_offsets(key(0)).expect("hosted").durable.0
 }
 
 async fn journal(world: &World, shard: &Shard<SimDisk>, to: i64) {
     for offset in end(shard)..to {
         let (place, batch) = ((key(0), EPOCH, Offset(offset)), batch(offset));
         let appended = shard
+            .replica_log()
             .append_replicated_batch(|| world.now(), place, AppendPurpose::Produce, &batch)
             .await
             .expect("taken");
@@ -67,6 +68,7 @@ async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<()
     for offset in end(shard)..to {
         let until = Offset((offset / SEGMENT + 1) * SEGMENT);
         shard
+            .copier()
             .copy_closed((key(0), EPOCH, Offset(offset)), until, AppendPurpose::Produce, &batch(offset))
             .await?;
         adopted.set(end(shard));
@@ -77,7 +79,7 @@ async fn copy(shard: &Shard<SimDisk>, to: i64, adopted: &Cell<i64>) -> Result<()
 /// It is the leader's log as far as it goes: bytes, times, epochs, what was aborted, and who may write next.
 async fn check(world: &World, shard: &Shard<SimDisk>) {
     let end = end(shard);
-    shard.set_role(key(0), Role::SoleReplica, LeaderEpoch(3));
+    shard.replica_log().set_role(key(0), Role::SoleReplica, LeaderEpoch(3));
     let (mut read, mut aborted, mut next) = (Vec::new(), Vec::new(), Offset(0));
     while next.0 < end / 10 * 10 {
         let fetched = shard.read_committed(key(0), next, 30_000, true).await.expect("readable");
@@ -89,10 +91,10 @@ async fn check(world: &World, shard: &Shard<SimDisk>) {
     assert!(read == (0..end / 10 * 10).map(|offset| (Offset(offset), batch(offset))).collect::<Vec<_>>());
     assert_eq!(aborted, (10..end - 9).step_by(20).collect::<Vec<_>>());
     for time in [4, 150, 333].into_iter().filter(|time| *time < end) {
-        let found = shard.offset_for_time(key(0), time).await.expect("readable");
+        let found = shard.reader().offset_for_time(key(0), time).await.expect("readable");
         assert_eq!(found.map(|found| found.offset.0), Some(time));
     }
-    let ended = shard.epoch_end(key(0), LeaderEpoch(0)).expect("hosted").expect("known");
+    let ended = shard.reader().epoch_end(key(0), LeaderEpoch(0)).expect("hosted").expect("known");
     assert_eq!(ended.end.0, end.min(100));
     assert_eq!(produce(world, shard, key(0), &batch(end - 2)).await, Offset(end - 2), "it is a retry");
 }
@@ -110,7 +112,7 @@ fn closed_segments_are_written_once_and_the_log_goes_on_behind_them() {
         let before = shard.stats();
         copy(&shard, 2 * SEGMENT + 55, &Cell::default()).await.expect("taken");
         assert_eq!(end(&shard), 2 * SEGMENT, "a part of a segment is no part of the log");
-        shard.adopt_copied(key(0)).await.expect("adopted");
+        shard.copier().adopt_copied(key(0)).await.expect("adopted");
         let after = shard.stats();
         assert_eq!((end(&shard), after.segments_adopted), (2 * SEGMENT + 55, 3));
         assert!(
@@ -148,7 +150,7 @@ fn a_power_cut_at_any_step_leaves_whole_segments_and_the_rest_comes_again() {
                 copy(&shard, SEGMENT, &adopted).await.expect("taken");
             }
             journal(&w, &shard, SEGMENT + 25).await;
-            shard.apply_retention(w.now()).await;
+            shard.retention().apply_retention(w.now()).await;
             assert!(!has_copied_files(&w), "step {step}");
             shard.close(w.now()).await.expect("closed");
             found
@@ -198,12 +200,12 @@ fn another_leader_voids_what_was_not_adopted() {
         let shard = follower(&w).await;
         journal(&w, &shard, HAD).await;
         copy(&shard, 150, &Cell::default()).await.expect("taken");
-        assert_eq!(shard.copied_end(key(0), EPOCH), Some(Offset(150)));
-        shard.set_role(key(0), Role::Follower, LeaderEpoch(3));
-        assert!(!shard.is_copying(key(0)));
-        shard.adopt_copied(key(0)).await.expect("there is nothing");
+        assert_eq!(shard.copier().copied_end(key(0), EPOCH), Some(Offset(150)));
+        shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(3));
+        assert!(!shard.copier().is_copying(key(0)));
+        shard.copier().adopt_copied(key(0)).await.expect("there is nothing");
         copy(&shard, 150, &Cell::default()).await.expect_err("that leader leads no more");
-        shard.apply_retention(w.now()).await;
+        shard.retention().apply_retention(w.now()).await;
         assert_eq!((end(&shard), has_copied_files(&w)), (HAD, false));
         check(&w, &shard).await;
     });

@@ -68,7 +68,7 @@ async fn check(shard: &Shard<SimDisk>, cut: i64, end: i64) {
         }
     }
     for number in [0, cut - 1, cut, end - 1] {
-        let found = shard.offset_for_time(key(0), time(number)).await.expect("readable");
+        let found = shard.reader().offset_for_time(key(0), time(number)).await.expect("readable");
         let first = (0..end).find(|n| time(*n) >= time(number));
         assert_eq!(
             found.map(|found| found.offset.0),
@@ -76,10 +76,10 @@ async fn check(shard: &Shard<SimDisk>, cut: i64, end: i64) {
             "batch {number} by its time"
         );
     }
-    let ended = shard.epoch_end(key(0), LeaderEpoch(0)).expect("hosted").expect("known");
+    let ended = shard.reader().epoch_end(key(0), LeaderEpoch(0)).expect("hosted").expect("known");
     assert_eq!((ended.epoch, ended.end), (LeaderEpoch(0), Offset(cut * RECORDS)));
     let largest = (0..end).map(time).max();
-    let found = shard.max_timestamp(key(0)).await.expect("readable");
+    let found = shard.reader().max_timestamp(key(0)).await.expect("readable");
     assert_eq!(found.map(|found| found.timestamp), largest);
 }
 
@@ -167,7 +167,7 @@ fn a_cut_does_without_an_index_that_cannot_be_read() {
         w.faults(|faults| drop(faults.bad_blocks.insert(index, [0].into())));
         // The last batch that stays is one of those that are behind in time.
         shard.truncate(key(0), Offset(48 * RECORDS), LeaderEpoch(1)).await.expect("it is cut");
-        let found = shard.max_timestamp(key(0)).await.expect("readable");
+        let found = shard.reader().max_timestamp(key(0)).await.expect("readable");
         assert_eq!(found.map(|found| found.timestamp), Some(time(46)));
     });
 }
@@ -194,7 +194,7 @@ fn a_fetch_overtaken_by_truncation_restarts_with_the_new_high_watermark() {
         // The old high watermark is 1, and the first new batch holds offsets 0 to 2.
         shard.truncate(key(0), Offset(0), LeaderEpoch(1)).await.expect("truncated");
         fill(&w, &shard, 0..20, 1).await;
-        assert_eq!(shard.checkpoint_both().await, Ok(true));
+        assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
         assert!(!fetch.is_ready(), "the fetch must still be waiting for the disk");
 
         let fetched = fetch.join().await.expect("the new batch is readable");
@@ -209,10 +209,10 @@ fn who_stands_behind_a_cut_is_told() {
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..20, 0).await;
-        shard.take_changes(|_, _| {});
+        shard.table().take_changes(|_, _| {});
         shard.truncate(key(0), Offset(30), LeaderEpoch(1)).await.expect("it is cut");
         let mut told = Vec::new();
-        shard.take_changes(|key, high_watermark| told.push((key, high_watermark)));
+        shard.table().take_changes(|key, high_watermark| told.push((key, high_watermark)));
         assert_eq!(told, [(key(0), Some(Offset(30)))]);
         let read = shard.read(key(0), Offset(45), 1_000, true).await;
         assert!(matches!(read, Err(FetchError::OutOfRange(_))), "{:?}", read.err());
@@ -222,7 +222,7 @@ fn who_stands_behind_a_cut_is_told() {
             last_epoch: LeaderEpoch(0),
             isolation: Isolation::default(),
         };
-        let diverging = shard.peek(place).expect("hosted").diverging.expect("the logs part");
+        let diverging = shard.reader().peek(place).expect("hosted").diverging.expect("the logs part");
         assert_eq!((diverging.epoch, diverging.end), (LeaderEpoch(0), Offset(30)));
     });
 }
@@ -235,11 +235,11 @@ fn a_new_leader_tells_nobody_that_records_are_gone_which_an_earlier_one_has_show
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         fill(&w, &shard, 0..20, 0).await;
         // It starts, and no follower has said how far it is.
-        shard.reset_high_watermark(key(0));
-        shard.set_role(key(0), Role::Leader, LeaderEpoch(1));
+        shard.replica_log().reset_high_watermark(key(0));
+        shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(1));
         assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(0));
         for epoch in [0, 1] {
-            let told = shard.epoch_end(key(0), LeaderEpoch(epoch)).expect("hosted").expect("known");
+            let told = shard.reader().epoch_end(key(0), LeaderEpoch(epoch)).expect("hosted").expect("known");
             assert_eq!((told.epoch, told.end), (LeaderEpoch(epoch), Offset(60)));
         }
         let place = PeekPosition {
@@ -248,7 +248,7 @@ fn a_new_leader_tells_nobody_that_records_are_gone_which_an_earlier_one_has_show
             last_epoch: LeaderEpoch(0),
             isolation: Isolation::default(),
         };
-        assert_eq!(shard.peek(place).expect("hosted").diverging, None);
+        assert_eq!(shard.reader().peek(place).expect("hosted").diverging, None);
     });
 }
 
@@ -339,12 +339,13 @@ fn a_follower_takes_nothing_of_a_leader_once_it_knows_a_later_one() {
     let world = World::new(1);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
-        shard.set_role(key(0), Role::Follower, LeaderEpoch(2));
+        shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(2));
         let copy = async |number: i64, epoch| {
             let mut batch = batch(number, 0);
             let header = BatchHeader::peek_mut(&mut batch).expect("a batch");
             header.stamp(Offset(number * RECORDS), LeaderEpoch(epoch));
             shard
+                .replica_log()
                 .append_replicated_batch(
                     || w.now(),
                     (key(0), LeaderEpoch(epoch), Offset(0)),
@@ -365,19 +366,20 @@ fn a_follower_takes_no_batch_that_lies_absurdly_far_ahead_or_ends_before_it_begi
     let w = world.clone();
     world.run_until(async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
-        shard.set_role(key(0), Role::Follower, LeaderEpoch(2));
+        shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(2));
         let copy = async |first: i64, records: i64| {
             let mut batch = gap_batch(Offset(0), Offset(records), LeaderEpoch(2));
             BatchHeader::peek_mut(&mut batch).expect("a batch").stamp(Offset(first), LeaderEpoch(2));
             let place = (key(0), LeaderEpoch(2), Offset(0));
             shard
+                .replica_log()
                 .append_replicated_batch(|| w.now(), place, AppendPurpose::Produce, &batch)
                 .await
                 .map(|appended| appended.end)
         };
         assert_eq!(copy(i64::MAX / 4, 1).await, Err(AppendError::NonContiguous));
         assert_eq!(copy(0, -5).await, Err(AppendError::NonContiguous));
-        assert_eq!(shard.replica_offsets(key(0)).map(|ends| ends.log_end), Some(Offset(0)));
+        assert_eq!(shard.replica_log().replica_offsets(key(0)).map(|ends| ends.log_end), Some(Offset(0)));
         assert_eq!(copy(1 << 33, 1).await, Ok(Offset((1 << 33) + 1)), "compaction leaves such gaps");
     });
 }
@@ -392,13 +394,14 @@ fn logs_with_epochs_that_the_other_never_saw_meet_where_they_part() {
         let (leader, follower) = (key(0), key(1));
         // Each batch has an epoch, and is three records.
         for (of, epochs) in [(leader, vec![0, 0, 0, 0, 2]), (follower, vec![0, 0, 1, 1])] {
-            shard.set_role(of, Role::Follower, LeaderEpoch(2));
+            shard.replica_log().set_role(of, Role::Follower, LeaderEpoch(2));
             for (number, epoch) in (0..).zip(epochs) {
                 let mut batch = batch(number, epoch as u8);
                 let header = BatchHeader::peek_mut(&mut batch).expect("a batch");
                 header.stamp(Offset(number * RECORDS), LeaderEpoch(epoch));
                 let place = (of, LeaderEpoch(2), Offset(0));
                 shard
+                    .replica_log()
                     .append_replicated_batch(|| w.now(), place, AppendPurpose::Produce, &batch)
                     .await
                     .expect("it follows");
@@ -406,14 +409,18 @@ fn logs_with_epochs_that_the_other_never_saw_meet_where_they_part() {
         }
         let mut rounds = 0;
         let met = loop {
-            let ends = shard.replica_offsets(follower).expect("hosted");
-            let to = shard.common_end(leader, ends.last_epoch, ends.log_end).expect("hosted");
-            let before = shard.epoch_before(leader, to);
+            let ends = shard.replica_log().replica_offsets(follower).expect("hosted");
+            let to = shard.replica_log().common_end(leader, ends.last_epoch, ends.log_end).expect("hosted");
+            let before = shard.replica_log().epoch_before(leader, to);
             if (to, before) == (ends.log_end, ends.last_epoch) {
                 break to;
             }
-            let end = shard.follower_truncation_offset(follower, before, to);
-            shard.truncate_to_batch_boundary(follower, end, LeaderEpoch(2)).await.expect("it is cut");
+            let end = shard.replica_log().follower_truncation_offset(follower, before, to);
+            shard
+                .replica_log()
+                .truncate_to_batch_boundary(follower, end, LeaderEpoch(2))
+                .await
+                .expect("it is cut");
             rounds += 1;
             assert!(rounds < 5, "{ends:?}");
         };
@@ -429,14 +436,14 @@ fn what_a_leader_wants_cut_stays_once_a_later_one_counts_on_it() {
         world.run_until(async move {
             let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
             fill(&w, &shard, 0..40, 0).await;
-            shard.set_role(key(0), Role::Follower, LeaderEpoch(1));
+            shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(1));
             let here = shard.clone();
             let cut = w.start(async move { here.truncate(key(0), Offset(30), LeaderEpoch(1)).await });
             w.sleep(Duration::from_micros(pause_us)).await;
-            shard.set_role(key(0), Role::Follower, LeaderEpoch(2));
-            let counted = shard.replica_offsets(key(0)).expect("hosted").log_end;
+            shard.replica_log().set_role(key(0), Role::Follower, LeaderEpoch(2));
+            let counted = shard.replica_log().replica_offsets(key(0)).expect("hosted").log_end;
             let _ = cut.join().await;
-            let end = shard.replica_offsets(key(0)).expect("hosted").log_end;
+            let end = shard.replica_log().replica_offsets(key(0)).expect("hosted").log_end;
             assert_eq!(end, counted, "after {pause_us} µs");
         });
     }

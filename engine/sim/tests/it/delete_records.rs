@@ -42,7 +42,7 @@ async fn delete(
     before: Option<i64>,
 ) -> Result<Offset, DeleteRecordsError> {
     let want = DeleteRecords { key: key(index), before: before.map(Offset) };
-    shard.delete_records(&[want]).await.pop().expect("one answer")
+    shard.retention().delete_records(&[want]).await.pop().expect("one answer")
 }
 
 fn log_start(shard: &Shard<SimDisk>, index: i32) -> Offset {
@@ -137,7 +137,7 @@ fn many_log_starts_of_one_request_share_group_commits() {
         let before = shard.stats().commits;
         let wants: Vec<DeleteRecords> =
             (0..50).map(|index| DeleteRecords { key: key(index), before: None }).collect();
-        let answers = shard.delete_records(&wants).await;
+        let answers = shard.retention().delete_records(&wants).await;
         assert!(answers.iter().all(|a| *a == Ok(Offset(1))), "{answers:?}");
         assert!(shard.stats().commits <= before + 2, "{} commits", shard.stats().commits - before);
     });
@@ -149,14 +149,14 @@ fn whole_segments_below_the_log_start_leave_the_disk_and_a_clean_stop_keeps_it()
     world.run(|inner| async move {
         let shard = open(&inner, 1).await;
         produce(&inner, &shard, key(0), 12).await;
-        let before = shard.log_bytes(key(0)).expect("hosted");
+        let before = shard.table().log_bytes(key(0)).expect("hosted");
         assert_eq!(delete(&shard, 0, Some(10)).await, Ok(Offset(10)));
         // What is only in the journal is brought to its segments first, a step a round.
         for _ in 0..12 {
-            shard.apply_retention(inner.now()).await;
+            shard.retention().apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(1)).await;
         }
-        let kept = shard.log_bytes(key(0)).expect("hosted");
+        let kept = shard.table().log_bytes(key(0)).expect("hosted");
         assert!(kept < before / 2, "{kept} of {before} bytes");
         shard.close(inner.now()).await.expect("closed");
         inner.sleep(Duration::from_secs(2)).await;
@@ -266,7 +266,7 @@ fn the_largest_timestamp_is_looked_for_among_the_records_that_are_left() {
                 let shard = shard.clone();
                 async move {
                     assert_eq!(delete(&shard, 0, Some(below)).await, Ok(Offset(below)));
-                    let found = shard.max_timestamp(key(0)).await.expect("an answer");
+                    let found = shard.reader().max_timestamp(key(0)).await.expect("an answer");
                     found.map(|found| (found.offset.0, found.timestamp))
                 }
             };

@@ -56,7 +56,7 @@ async fn fill(world: &World, shard: &Shard<SimDisk>) {
 async fn delete_all(world: &World, shard: &Shard<SimDisk>) {
     shard.update(key(0), TopicSettings { retention_bytes: Some(0), ..settings() });
     for _ in 0..10 {
-        shard.apply_retention(world.now()).await;
+        shard.retention().apply_retention(world.now()).await;
         world.sleep(Duration::from_millis(200)).await;
     }
 }
@@ -108,7 +108,7 @@ fn while_nobody_writes_all_of_it_goes_without_a_pause() {
         delete_all(&inner, &shard).await;
         let (_, before) = of_core(&inner, "dead-").await;
         assert!(before > 2 * STEP, "{before} bytes wait");
-        shard.set_quiet(true);
+        shard.recycler().set_quiet(true);
         shard.tick(inner.now());
         inner.sleep(Duration::from_secs(1)).await;
         assert_eq!(of_core(&inner, "dead-").await.0, 0, "one tick is enough");
@@ -131,7 +131,7 @@ fn the_next_start_goes_on_after_a_power_cut() {
             // Names that the cut brought back below the log's start are swept by retention.
             for _ in 0..100 {
                 shard.tick(inner.now());
-                shard.apply_retention(inner.now()).await;
+                shard.retention().apply_retention(inner.now()).await;
                 inner.sleep(TICK).await;
             }
             assert_eq!((logs(&inner).await, of_core(&inner, "dead-").await.0), (0, 0), "seed {seed}");
@@ -179,7 +179,11 @@ fn what_an_earlier_life_left_of_a_deleted_topic_goes_slowly_and_what_is_only_unk
         leave(&inner, &log(3, 0), 1000).await;
         leave(&inner, &stranger, 1000).await;
         // One of them left nothing.
-        shard.remove_deleted_topics(&[topic(1), topic(3), topic(4)]).await.expect("a disk that works");
+        shard
+            .recycler()
+            .remove_deleted_topics(&[topic(1), topic(3), topic(4)])
+            .await
+            .expect("a disk that works");
         let topics = || async {
             let disk = inner.disk(1 << 20);
             let entries = disk.list(&FileName::new("topics")).await.expect("listed");

@@ -175,7 +175,7 @@ fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
                 produce(&inner, &shard, 0, &batch(given.len() as u64, VALUE_BYTES)).await;
                 given.push(());
                 shard.tick(inner.now());
-                shard.apply_retention(inner.now()).await;
+                shard.retention().apply_retention(inner.now()).await;
                 assert!(given.len() < 500, "no batch replaced old blocks");
             }
             inner.faults(|f| f.lie = Some(Lie::SegmentFlush));

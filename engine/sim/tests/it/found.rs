@@ -30,7 +30,13 @@ async fn append(world: &World, shard: &Shard<SimDisk>, bytes: usize) {
 /// What the disk holds, with the partition on the last of as many cores as that needs.
 async fn recovered_on(world: &World, segment_bytes: u32, core: CoreId) -> Result<Recovered, RecoveryError> {
     let settings = TopicSettings { segment_bytes, retention_ms: Some(HOUR_MS), ..TopicSettings::default() };
-    let hosted = HostedPartition { key: key(0), core, leader_epoch: LeaderEpoch(0), settings };
+    let hosted = HostedPartition {
+        topic_name: "test".to_owned(),
+        key: key(0),
+        core,
+        leader_epoch: LeaderEpoch(0),
+        settings,
+    };
     recover(&world.disk(8 * MIB), &[hosted], core.0 + 1, world.now()).await
 }
 
@@ -64,10 +70,10 @@ fn a_time_that_only_deleted_records_of_the_first_segment_reach_is_looked_for_in_
             storage::produce(&inner, &shard, key(0), &batch(time, 6_000)).await;
         }
         let want = DeleteRecords { key: key(0), before: Some(Offset(1)) };
-        shard.delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
+        shard.retention().delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
         shard.close(inner.now()).await.expect("closed");
         let shard = open(&inner, 20_000).await;
-        shard.offset_for_time(key(0), 4_000).await.expect("read")
+        shard.reader().offset_for_time(key(0), 4_000).await.expect("read")
     });
     assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
 }
@@ -177,7 +183,7 @@ fn records_behind_a_log_that_age_took_whole_are_found_after_a_restart() {
         shard.close(inner.now()).await.expect("closed");
         let shard = open(&inner, 20_000).await;
         inner.skip(Duration::from_millis(2 * HOUR_MS));
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         assert_eq!(shard.bounds(key(0)).expect("hosted").log_start, Offset(1), "age took it");
     });
     world.crash();
@@ -233,9 +239,11 @@ fn a_cleaner_that_never_rests_leaves_the_core_to_others() {
     let world = World::new(0);
     world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
-        shard.set_cleaner(CleanerSettings { backoff: Duration::ZERO, ..CleanerSettings::default() });
+        shard
+            .cleaner()
+            .set_cleaner(CleanerSettings { backoff: Duration::ZERO, ..CleanerSettings::default() });
         let cleaner = shard.clone();
-        inner.spawn(async move { cleaner.run_cleaner().await });
+        inner.spawn(async move { cleaner.cleaner().run_cleaner().await });
         append(&inner, &shard, 100).await;
     });
 }
@@ -252,8 +260,8 @@ fn after_deleted_segments(seed: u64) -> World {
         shard.close(inner.now()).await.expect("closed");
         let shard = open(&inner, 20_000).await;
         let want = DeleteRecords { key: key(0), before: Some(Offset(4)) };
-        shard.delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
-        shard.apply_retention(inner.now()).await;
+        shard.retention().delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
+        shard.retention().apply_retention(inner.now()).await;
         assert!(shard.stats().segments_dropped > 0);
     });
     world.crash();
@@ -275,7 +283,7 @@ fn compaction_leaves_segments_below_the_log_start_to_retention() {
         };
         shard.update(key(0), compacted);
         let cleaner = shard.clone();
-        inner.spawn(async move { cleaner.run_cleaner().await });
+        inner.spawn(async move { cleaner.cleaner().run_cleaner().await });
         inner.sleep(Duration::from_millis(500)).await;
         shard.stats()
     });
@@ -288,10 +296,10 @@ fn a_scrub_takes_no_segment_below_the_log_start_for_damage() {
     let world = after_deleted_segments(1);
     let (report, damages) = world.run(|inner| async move {
         let shard = open(&inner, 20_000).await;
-        shard.set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
+        shard.scrubber().set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
         inner.run_clock(&shard, Duration::from_millis(20));
         inner.sleep(Duration::from_secs(2)).await;
-        (shard.scrub_report(), shard.known_corruptions())
+        (shard.scrubber().scrub_report(), shard.known_corruptions())
     });
     assert!(report.pass == 1 && !report.in_progress && report.checked > 0, "{report:?}");
     assert_eq!((report.corrupt_ranges, damages), (0, Vec::new()));
@@ -303,6 +311,7 @@ fn a_scrub_takes_no_segment_below_the_log_start_for_damage() {
 fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
     let relaxed = PartitionKey { index: 1, ..key(0) };
     let hosted = [(key(0), 1), (relaxed, 1_000)].map(|(key, flush_messages)| HostedPartition {
+        topic_name: "test".to_owned(),
         key,
         core: CoreId(0),
         leader_epoch: LeaderEpoch(0),
@@ -317,7 +326,7 @@ fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
             let core = recovered.cores.remove(0);
             let shard = core.open(ShardSettings::default(), inner.now()).await.expect("open");
             let (commits, writer, clock, time) = (shard.clone(), shard.clone(), shard.clone(), inner.clone());
-            inner.spawn(async move { commits.run_commits().await });
+            inner.spawn(async move { commits.committer().run_commits().await });
             inner.spawn(async move { writer.run_writer().await });
             inner.spawn(async move {
                 loop {
@@ -393,7 +402,7 @@ fn damage_below_the_log_start_keeps_no_reader_from_what_is_above_it() {
                 append(&inner, &shard, 6_000).await;
             }
             let want = DeleteRecords { key: key(0), before: Some(Offset(2)) };
-            shard.delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
+            shard.retention().delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
             shard.close(inner.now()).await.expect("closed");
         });
         world.crash();
@@ -437,8 +446,13 @@ fn a_journal_that_is_kept_for_its_damage_stays_and_every_start_tells_of_it() {
     for _ in 0..3 {
         let report = world.run(|inner| async move {
             let settings = TopicSettings::default();
-            let hosted =
-                HostedPartition { key: key(0), core: CoreId(0), leader_epoch: LeaderEpoch(0), settings };
+            let hosted = HostedPartition {
+                topic_name: "test".to_owned(),
+                key: key(0),
+                core: CoreId(0),
+                leader_epoch: LeaderEpoch(0),
+                settings,
+            };
             recover(&inner.disk(8 * MIB), &[hosted], 1, inner.now()).await.expect("recovery").report
         });
         told.push((report.frames_corrupt, report.journals_set_aside));

@@ -86,10 +86,11 @@ fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
                 shard.read(key(0), Offset(offset), 1, true).await.expect("it can be read again");
             }
             for wanted in (0..=LEFT).map(time) {
-                let found = shard.offset_for_time(key(0), wanted).await.expect("read").map(|f| f.offset.0);
+                let found =
+                    shard.reader().offset_for_time(key(0), wanted).await.expect("read").map(|f| f.offset.0);
                 assert_eq!(found, (0..LEFT).find(|offset| time(*offset) >= wanted), "time {wanted}, {case}");
             }
-            let found = shard.max_timestamp(key(0)).await.expect("read");
+            let found = shard.reader().max_timestamp(key(0)).await.expect("read");
             assert_eq!(found.map(|found| found.offset.0), Some(youngest), "{case}");
             1
         });
@@ -101,7 +102,7 @@ fn batches_that_a_cut_could_not_read_are_found_by_their_times() {
 async fn end(world: &World, shard: &Shard<SimDisk>, committed: bool) {
     let marker =
         Marker { producer_id: 1, producer_epoch: 0, coordinator_epoch: 0, committed, transaction_version: 0 };
-    let appended = shard.end_transaction(world.now(), key(0), marker).expect("taken");
+    let appended = shard.appender().end_transaction(world.now(), key(0), marker).expect("taken");
     shard.until_durable(appended.ticket).await.expect("online");
 }
 
@@ -157,11 +158,11 @@ fn a_cut_waits_for_the_marker_that_it_cannot_read() {
         assert!(
             matches!(cut, Err(TruncateError::Quarantined(_))),
             "{cut:?}, {:?}",
-            shard.open_transaction(key(0), 1)
+            shard.appender().open_transaction(key(0), 1)
         );
         heal(&w, &shard).await;
         assert_eq!(shard.truncate(key(0), Offset(7), LeaderEpoch(0)).await, Ok(()));
-        assert_eq!(shard.last_stable_offset(key(0)), Some(Offset(7)));
+        assert_eq!(shard.appender().last_stable_offset(key(0)), Some(Offset(7)));
     });
 }
 
@@ -402,9 +403,9 @@ fn retention_of_what_stands_in_for_an_index_does_not_put_a_reader_out_of_range()
         w.sleep(Duration::from_secs(2)).await;
         assert!(!read.is_ready(), "it is at the first of the segments");
         let want = DeleteRecords { key: key(0), before: Some(Offset(FROM)) };
-        assert_eq!(shard.delete_records(&[want]).await, [Ok(Offset(FROM))]);
+        assert_eq!(shard.retention().delete_records(&[want]).await, [Ok(Offset(FROM))]);
         w.faults(|f| f.bad_blocks.retain(|name, _| !name.base().starts_with(&format!("{FROM:020}"))));
-        shard.apply_retention(w.now()).await;
+        shard.retention().apply_retention(w.now()).await;
         while !read.is_ready() {
             w.sleep(Duration::from_millis(100)).await;
         }

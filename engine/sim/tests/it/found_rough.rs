@@ -180,7 +180,7 @@ fn after_deletes(seed: u64, before: &[i64]) -> Recovered {
     let want = |before: &i64| DeleteRecords { key: relaxed(), before: Some(Offset(*before)) };
     let wants: Vec<_> = before.iter().map(want).collect();
     world.spawn(async move {
-        while deleting.delete_records(&wants).await.iter().any(Result::is_err) {
+        while deleting.retention().delete_records(&wants).await.iter().any(Result::is_err) {
             time.sleep(Duration::from_millis(1)).await;
         }
     });
@@ -218,8 +218,10 @@ fn what_was_deleted_from_a_log_that_damage_ends_stays_deleted() {
         for _ in 0..5 {
             append(&inner, &shard, durable(), 600).await;
         }
-        let deleted =
-            shard.delete_records(&[DeleteRecords { key: durable(), before: Some(Offset(4)) }]).await;
+        let deleted = shard
+            .retention()
+            .delete_records(&[DeleteRecords { key: durable(), before: Some(Offset(4)) }])
+            .await;
         assert_eq!(deleted, [Ok(Offset(4))]);
     });
     world.crash();
@@ -313,7 +315,7 @@ fn retention_leaves_the_files_of_a_swap_that_was_stopped_half_way() {
             let (closing, time) = (shard.clone(), inner.clone());
             inner.spawn(async move { drop(closing.close(time.now()).await) });
             inner.sleep(Duration::from_micros(10)).await;
-            shard.apply_retention(inner.now()).await;
+            shard.retention().apply_retention(inner.now()).await;
             u32::from(shard.stats().compactions == 0)
         });
         world.kill();
@@ -465,6 +467,7 @@ fn a_clean_stop_ends_where_the_journal_is_full_and_no_segment_can_be_written() {
         for index in 2.. {
             shard.create(numbered(index));
             let appended = shard
+                .appender()
                 .append_for(AppendPurpose::Commit, world.now(), numbered(index).key, &batch(6_000))
                 .expect("room");
             world.pass(Duration::from_millis(200));

@@ -288,7 +288,7 @@ fn a_frame_stays_void_where_the_disk_forgot_the_header_that_says_so() {
             let first = put(&w, &shard, DURABLE, 1).await;
             shard.until_durable(first).await.expect("online");
             let all = DeleteRecords { key: key(DURABLE), before: None };
-            assert!(shard.delete_records(&[all]).await.iter().all(Result::is_ok));
+            assert!(shard.retention().delete_records(&[all]).await.iter().all(Result::is_ok));
             w.faults(|f| (f.eio_ppm, f.eio_ops) = (500_000, vec![DiskOp::Flush]));
             put(&w, &shard, DURABLE, 2).await;
             w.sleep(Duration::from_millis(2)).await;
@@ -321,13 +321,13 @@ fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
                     let ticket = put(&w, &shard, DURABLE, 1).await;
                     shard.until_durable(ticket).await.expect("online");
                 }
-                assert_eq!(shard.checkpoint_both().await, Ok(true));
+                assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
                 w.sleep(Duration::from_secs(1)).await;
                 let hangs = w.counters().ops + 1;
                 w.faults(|f| f.stall_at = [hangs].into());
                 put(&w, &shard, DURABLE, 2).await;
                 if by_checkpoint {
-                    assert_eq!(shard.checkpoint_both().await, Ok(true));
+                    assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
                 } else {
                     put(&w, &shard, DURABLE, 3).await;
                     w.sleep(Duration::from_secs(1)).await;

@@ -82,7 +82,7 @@ async fn append_for(
     bytes: usize,
 ) -> Result<Offset, AppendError> {
     loop {
-        match shard.append_for(purpose, world.now(), key(index), &batch(bytes)) {
+        match shard.appender().append_for(purpose, world.now(), key(index), &batch(bytes)) {
             Ok(appended) => {
                 shard.until_durable(appended.ticket).await.expect("the core is online");
                 return Ok(appended.base_offset);
@@ -123,7 +123,7 @@ async fn readable(shard: &Shard<SimDisk>, index: i32) -> i64 {
 
 async fn delete_all(shard: &Shard<SimDisk>, index: i32) {
     let want = DeleteRecords { key: key(index), before: None };
-    shard.delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
+    shard.retention().delete_records(&[want]).await.pop().expect("one answer").expect("deleted");
 }
 
 /// Bytes that all files take.
@@ -178,7 +178,7 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             let mut acked = [0; PARTITIONS as usize];
             // Between two readings what is let in is counted at its worst: one refusal is not the end.
             let mut refusals = 0;
-            while shard.space_level() == SpaceLevel::Plenty {
+            while shard.space().space_level() == SpaceLevel::Plenty {
                 let index = inner.random(|r| r.index(PARTITIONS as usize));
                 match produce(&inner, &shard, index as i32, 60_000).await {
                     Ok(_) => acked[index] += 1,
@@ -198,7 +198,7 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             let mut copy = batch(60_000);
             let header = BatchHeader::peek_mut(&mut copy).expect("a batch");
             header.stamp(Offset(acked[2]), LeaderEpoch(0));
-            let copied = |purpose| shard.append_as_follower(purpose, inner.now(), key(2), &copy);
+            let copied = |purpose| shard.appender().append_as_follower(purpose, inner.now(), key(2), &copy);
             assert_eq!(copied(AppendPurpose::Produce), Err(AppendError::NoSpace));
             let ticket = copied(AppendPurpose::Commit).expect("in reserve").ticket;
             shard.until_durable(ticket).await.expect("the core is online");
@@ -208,9 +208,9 @@ fn producers_are_refused_before_the_disk_fails_and_served_again_when_records_wer
             }
             assert_eq!(shard.stats().no_space_errors, 0, "the disk itself never refused anything");
             delete_all(&shard, 1).await;
-            shard.apply_retention(inner.now()).await;
+            shard.retention().apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(1)).await;
-            assert_eq!(shard.space_level(), SpaceLevel::Plenty);
+            assert_eq!(shard.space().space_level(), SpaceLevel::Plenty);
             produce(&inner, &shard, 1, 60_000).await.expect("served again");
             assert!(shard.stats().appends_no_space > refusals);
         });
@@ -238,7 +238,7 @@ fn a_disk_that_others_fill_takes_nothing_down_and_nothing_is_lost() {
             }
             inner.sleep(Duration::from_secs(60)).await;
             assert!(!shard.is_offline(), "a full disk is no broken one");
-            assert_ne!(shard.space_level(), SpaceLevel::Plenty);
+            assert_ne!(shard.space().space_level(), SpaceLevel::Plenty);
             assert_eq!(shard.stats().ballast_bytes, 0, "it was given up");
             for (index, acked) in (0..).zip(acked) {
                 assert_eq!(readable(&shard, index).await, acked);
@@ -349,7 +349,7 @@ fn a_start_on_a_full_disk_gives_its_ballast_up_and_trims() {
                 assert_eq!(readable(&shard, index).await, count);
                 delete_all(&shard, index).await;
             }
-            shard.apply_retention(inner.now()).await;
+            shard.retention().apply_retention(inner.now()).await;
             inner.sleep(Duration::from_secs(3)).await;
             let space = disk.space().await.expect("no fault");
             assert!(space.free > BALLAST, "{space:?}");

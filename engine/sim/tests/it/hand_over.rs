@@ -68,7 +68,7 @@ async fn check(world: &World, shard: &Shard<SimDisk>, end: i64) {
         next = fetched.next;
     }
     for number in [0, end / 2, end - 1] {
-        let found = shard.offset_for_time(key(0), 10_000 + number).await.expect("it can be read");
+        let found = shard.reader().offset_for_time(key(0), 10_000 + number).await.expect("it can be read");
         assert_eq!(found.map(|found| found.offset), Some(Offset(number * RECORDS)));
     }
     // The same once more is no other batch.
@@ -83,8 +83,9 @@ async fn take_over(
     core: u16,
 ) -> (QuiescedPartition, QuiescedPartition) {
     let (here, handed): (QuiescedPartition, PartitionHandover) =
-        from.begin_move_out(key(0)).await.expect("it comes to rest");
-    let there = to.begin_move_in(on_core(core, key(0), &settings()), handed).await.expect("it is taken over");
+        from.host().begin_move_out(key(0)).await.expect("it comes to rest");
+    let there =
+        to.host().begin_move_in(on_core(core, key(0), &settings()), handed).await.expect("it is taken over");
     (here, there)
 }
 
@@ -101,9 +102,9 @@ fn a_partition_goes_on_where_another_core_left_it() {
                 fill(&w, from, end..end + 50).await;
                 end += 50;
                 let (here, there) = take_over(from, to, (round as u16 + 1) % 2).await;
-                assert!(from.complete_move_out(key(0)));
-                from.release(here);
-                to.release(there);
+                assert!(from.host().complete_move_out(key(0)));
+                from.host().release(here);
+                to.host().release(there);
                 assert_eq!(from.bounds(key(0)), Err(FetchError::Moved));
                 assert_eq!(from.append(w.now(), key(0), &batch(end)), Err(AppendError::Moved));
                 check(&w, to, end).await;
@@ -131,10 +132,10 @@ fn a_partition_that_stays_after_all_keeps_what_it_takes_then() {
             fill(&w, &shards[0], 0..40).await;
             let (here, there) = take_over(&shards[0], &shards[1], 1).await;
             if seed >= 2 {
-                assert_eq!(shards[1].checkpoint_both().await, Ok(true));
+                assert_eq!(shards[1].checkpointer().checkpoint_both().await, Ok(true));
             }
-            shards[1].abort_move_in(there);
-            shards[0].abort_move_out(here).await;
+            shards[1].host().abort_move_in(there);
+            shards[0].host().abort_move_out(here).await;
             fill(&w, &shards[0], 40..60).await;
         });
         world.crash();
@@ -161,8 +162,8 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
         let ticket = append(&w, &shards[1], key(1), &batch(0)).await;
         w.sleep(Duration::from_millis(100)).await;
         w.faults(|f| f.flushes_late = Duration::ZERO);
-        shards[1].abort_move_in(target);
-        assert_eq!(shards[1].checkpoint_both().await, Ok(true));
+        shards[1].host().abort_move_in(target);
+        assert_eq!(shards[1].checkpointer().checkpoint_both().await, Ok(true));
         assert!(shards[1].durable() < ticket, "the checkpoint must not cover the frame");
         shards[1].until_durable(ticket).await.expect("online");
     });
@@ -210,9 +211,9 @@ fn a_damaged_state_of_a_move_gives_no_offset_again() {
         let shards = open(&w, CORES, 0).await;
         fill(&w, &shards[0], 0..5).await;
         let (here, there) = take_over(&shards[0], &shards[1], 1).await;
-        assert!(shards[0].complete_move_out(key(0)));
-        shards[0].release(here);
-        shards[1].release(there);
+        assert!(shards[0].host().complete_move_out(key(0)));
+        shards[0].host().release(here);
+        shards[1].host().release(there);
         fill(&w, &shards[1], 5..8).await;
     });
     world.crash();

@@ -104,7 +104,7 @@ fn a_write_without_an_answer_lands_in_no_other_partition() {
             // All of it is deleted, and what is kept of its files is used by the other partition.
             shard.update(key(1), TopicSettings { retention_bytes: Some(0), ..settings() });
             for _ in 0..10 {
-                shard.apply_retention(w.now()).await;
+                shard.retention().apply_retention(w.now()).await;
                 w.sleep(Duration::from_millis(200)).await;
             }
             assert_eq!(free_files(&w).await, KEPT);

@@ -70,7 +70,7 @@ fn what_is_written_over_a_deleted_topic_is_written_once_and_survives_a_power_cut
         world.crash();
         let kept = world.run(async |w| {
             let shard = open(&w, journals(4 << 20)).await;
-            shard.remove_deleted_topics(&[OLD.topic]).await.expect("removed");
+            shard.recycler().remove_deleted_topics(&[OLD.topic]).await.expect("removed");
             w.sleep(20 * REST).await;
             fills(&shard, key(0)).await
         });
@@ -116,10 +116,14 @@ fn what_compaction_has_replaced_serves_others_unless_its_topic_has_a_time_limit(
             let shard = open(&w, journals(4 << 20)).await;
             let compacted = TopicSettings { cleanup: Cleanup::Compact, max_compaction_lag_ms, ..topic() };
             fill_old(&w, &shard, &compacted).await;
-            shard.set_cleaner(CleanerSettings { enabled: true, backoff: REST, ..CleanerSettings::default() });
+            shard.cleaner().set_cleaner(CleanerSettings {
+                enabled: true,
+                backoff: REST,
+                ..CleanerSettings::default()
+            });
             w.run_cleaner(&shard);
             send(&w, &shard, 0..44).await;
-            assert!(shard.log_bytes(OLD) < Some(10 * BATCH as u64), "it was not compacted");
+            assert!(shard.table().log_bytes(OLD) < Some(10 * BATCH as u64), "it was not compacted");
             assert_eq!(shard.stats().extents > 0, is_kept);
             assert!(fills(&shard, key(0)).await.into_iter().eq(0..44));
         });

@@ -166,7 +166,7 @@ fn retention_drops_whole_segments_and_the_start_survives() {
         }
         inner.sleep(Duration::from_secs(2)).await;
         shard.tick(inner.now());
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         let bounds = shard.bounds(key(0)).expect("hosted");
         assert!(bounds.log_start > Offset(20), "{bounds:?}");
         assert_eq!(bounds.high_watermark, Offset(60));

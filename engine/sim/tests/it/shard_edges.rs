@@ -325,7 +325,7 @@ fn a_reader_overtaken_by_retention_never_sees_another_partitions_records() {
                     produce(&inner, &shard, key(0), &batch(1, 250_000)).await;
                     produce(&inner, &shard, key(1), &batch(2, 250_000)).await;
                 }
-                shard.apply_retention(inner.now()).await;
+                shard.retention().apply_retention(inner.now()).await;
             }
             done.set(true);
             reader.join().await
@@ -347,7 +347,7 @@ fn records_that_get_old_before_they_reach_a_segment_expire_too() {
             }
             for _ in 0..4 {
                 inner.sleep(Duration::from_secs(1)).await;
-                shard.apply_retention(inner.now()).await;
+                shard.retention().apply_retention(inner.now()).await;
             }
         }
         let bounds = shard.bounds(key(0)).expect("hosted");
@@ -370,7 +370,7 @@ fn files_left_below_the_first_segment_are_swept_once() {
     let (inner, s) = (world.clone(), settings.clone());
     world.run_until(async move {
         let shard = open(&inner, &hosted(1, &s)).await;
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         assert!(shard.bounds(key(0)).expect("hosted").log_start > Offset(5));
         shard.close(inner.now()).await.expect("closed");
         // What a crash right after the durable log start would have left.
@@ -379,7 +379,7 @@ fn files_left_below_the_first_segment_are_swept_once() {
     });
     world.run(|inner| async move {
         let shard = open(&inner, &hosted(1, &settings)).await;
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         let dir = FileName::partition_dir(key(0));
         let names = inner.disk(POOL).list(&dir).await.expect("a list");
         assert!(names.iter().all(|e| !e.name.base().starts_with("00000000000000000002")), "{names:?}");
@@ -394,9 +394,10 @@ fn any_timestamp_may_be_asked_for() {
         let shard = open(&inner, &hosted(1, &TopicSettings::default())).await;
         produce(&inner, &shard, key(0), &batch(0, 300_000)).await;
         inner.sleep(Duration::from_secs(1)).await;
-        let found = shard.offset_for_time(key(0), i64::MIN).await.expect("an answer").expect("a record");
+        let found =
+            shard.reader().offset_for_time(key(0), i64::MIN).await.expect("an answer").expect("a record");
         assert_eq!(found.offset, Offset(0));
-        assert!(shard.offset_for_time(key(0), i64::MAX).await.expect("an answer").is_none());
+        assert!(shard.reader().offset_for_time(key(0), i64::MAX).await.expect("an answer").is_none());
     });
 }
 
@@ -444,7 +445,7 @@ fn retention_that_waits_for_memory_ends_when_the_journal_fails() {
             produce(&inner, &shard, key(0), &batch(i, 300_000)).await;
         }
         inner.sleep(Duration::from_secs(1)).await;
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         shard.update(key(0), TopicSettings { retention_bytes: Some(1), ..settings });
         // A write that never returns keeps its memory, and the rest is taken.
         let next = inner.counters().ops;
@@ -452,7 +453,7 @@ fn retention_that_waits_for_memory_ends_when_the_journal_fails() {
         shard.append(inner.now(), key(0), &batch(4, 100)).expect("room");
         inner.sleep(Duration::from_secs(1)).await;
         let _taken: Vec<_> = std::iter::from_fn(|| disk.take(engine::io::BLOCK)).collect();
-        shard.apply_retention(inner.now()).await;
+        shard.retention().apply_retention(inner.now()).await;
         assert!(shard.is_offline());
     });
 }

@@ -25,7 +25,7 @@ async fn send(world: &World, shard: &Shard<SimDisk>, batches: usize) -> Ticket {
         let offset = shard.stats().batches as usize;
         append(world, shard, key(0), &batch(offset as u8, 16_000 + offset * 37 % 400)).await;
     }
-    shard.last_ticket()
+    shard.journal().last_ticket()
 }
 
 async fn commit(world: &World, shard: &Shard<SimDisk>, batches: usize) {

@@ -23,11 +23,11 @@ fn lead_again(world: &World, batches: i64, end: End, is_clean: bool) {
         let hosted = hosted(1, &TopicSettings::default());
         let (shard, _) = open(&w, POOL, &hosted, journals(1 << 20)).await;
         w.run_clock(&shard, Duration::from_millis(50));
-        shard.set_role(key(0), Role::Leader, LeaderEpoch(0));
+        shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(0));
         for number in 0..batches {
             assert_eq!(produce(&w, &shard, key(0), &batch(1, 5_000)).await, Offset(number));
         }
-        shard.raise_high_watermark(key(0), Offset(batches - 1));
+        shard.replica_log().raise_high_watermark(key(0), Offset(batches - 1));
         if is_clean {
             shard.close(w.now()).await.expect("closed");
         } else {
@@ -50,9 +50,9 @@ fn a_leader_shows_after_a_start_what_it_has_shown_before() {
                     let hosted = hosted(1, &TopicSettings::default());
                     let (shard, _) = open(&w, POOL, &hosted, journals(1 << 20)).await;
                     let shown = || shard.bounds(key(0)).expect("hosted").high_watermark;
-                    shard.reset_high_watermark(key(0));
+                    shard.replica_log().reset_high_watermark(key(0));
                     assert_eq!(shown(), Offset(0));
-                    shard.set_role(key(0), Role::Leader, LeaderEpoch(epoch));
+                    shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(epoch));
                     assert_eq!(shown(), Offset(batches - 1), "start {epoch} behind {seed}");
                 });
                 world.kill();
@@ -67,9 +67,9 @@ fn nothing_that_was_shown_before_an_unclean_election_counts_behind_it() {
     lead_again(&world, 3, World::kill, false);
     world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
-        shard.reset_high_watermark(key(0));
-        shard.discard_stored_high_watermark(key(0), LeaderEpoch(1));
-        shard.set_role(key(0), Role::Leader, LeaderEpoch(2));
+        shard.replica_log().reset_high_watermark(key(0));
+        shard.replica_log().discard_stored_high_watermark(key(0), LeaderEpoch(1));
+        shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(2));
         assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(0));
     });
 }

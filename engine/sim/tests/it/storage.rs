@@ -20,7 +20,13 @@ pub(crate) fn key(index: i32) -> PartitionKey {
 
 /// A partition on a core.
 pub(crate) fn on_core(core: u16, key: PartitionKey, settings: &TopicSettings) -> HostedPartition {
-    HostedPartition { key, core: CoreId(core), leader_epoch: LeaderEpoch(0), settings: settings.clone() }
+    HostedPartition {
+        topic_name: "test".to_owned(),
+        key,
+        core: CoreId(core),
+        leader_epoch: LeaderEpoch(0),
+        settings: settings.clone(),
+    }
 }
 
 /// That many partitions on core 0.

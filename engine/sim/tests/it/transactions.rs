@@ -49,13 +49,14 @@ async fn send(world: &World, shard: &Shard<SimDisk>, producer: i64, sequence: i3
 }
 
 async fn end(world: &World, shard: &Shard<SimDisk>, producer: i64, committed: bool) -> i64 {
-    let appended = shard.end_transaction(world.now(), key(0), marker(producer, 0, committed)).expect("taken");
+    let appended =
+        shard.appender().end_transaction(world.now(), key(0), marker(producer, 0, committed)).expect("taken");
     shard.until_durable(appended.ticket).await.expect("online");
     appended.base_offset.0
 }
 
 fn stable(shard: &Shard<SimDisk>) -> i64 {
-    shard.last_stable_offset(key(0)).expect("hosted").0
+    shard.appender().last_stable_offset(key(0)).expect("hosted").0
 }
 
 /// What a reader of committed records is told of aborted ones, by where they begin.
@@ -86,10 +87,13 @@ fn a_reader_of_committed_records_waits_for_what_is_open() {
         assert_eq!(stable(&shard), 0);
         assert_eq!(end(&w, &shard, 1, false).await, 3);
         assert_eq!((stable(&shard), aborted(&shard, 0).await), (1, vec![0]));
-        assert_eq!(shard.open_transaction(key(0), 2).map(|open| open.first_offset), Some(Offset(1)));
+        assert_eq!(
+            shard.appender().open_transaction(key(0), 2).map(|open| open.first_offset),
+            Some(Offset(1))
+        );
         let place =
             |isolation| PeekPosition { key: key(0), from: Offset(1), last_epoch: LeaderEpoch(-1), isolation };
-        let bytes = |isolation| shard.peek(place(isolation)).expect("hosted").bytes;
+        let bytes = |isolation| shard.reader().peek(place(isolation)).expect("hosted").bytes;
         assert_eq!(bytes(Isolation::ReadCommitted), 0);
         assert!(bytes(Isolation::ReadUncommitted) > 600);
         end(&w, &shard, 2, true).await;
@@ -104,13 +108,15 @@ fn a_batch_that_comes_after_the_end_of_its_transaction_is_refused() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let first = batch(1, 0, 0);
-        let asked =
-            shard.verification(key(0), BatchHeader::peek(&first).expect("a batch")).expect("it is new");
+        let asked = shard
+            .appender()
+            .verification(key(0), BatchHeader::peek(&first).expect("a batch"))
+            .expect("it is new");
         // Meanwhile the coordinator gives the transaction up.
         end(&w, &shard, 1, false).await;
-        let late = shard.append_verified(w.now(), key(0), &first, asked);
+        let late = shard.appender().append_verified(w.now(), key(0), &first, asked);
         assert_eq!(late, Err(AppendError::Producer(ProducerError::Unverified { producer: 1 })));
-        assert_eq!(shard.open_transaction(key(0), 1), None);
+        assert_eq!(shard.appender().open_transaction(key(0), 1), None);
     });
 }
 
@@ -120,15 +126,15 @@ fn offsets_that_come_after_the_end_of_their_transaction_are_refused() {
     World::new(1).run(async |w| {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let offsets = batch(1, 0, -1);
-        let asked = shard.verification_of(key(0), 1).by(0);
-        shard.append_offsets(w.now(), key(0), &offsets, asked).expect("it is open");
+        let asked = shard.appender().verification_of(key(0), 1).by(0);
+        shard.appender().append_offsets(w.now(), key(0), &offsets, asked).expect("it is open");
         end(&w, &shard, 1, true).await;
         let unverified = Err(AppendError::Producer(ProducerError::Unverified { producer: 1 }));
-        assert_eq!(shard.append_offsets(w.now(), key(0), &offsets, asked), unverified);
+        assert_eq!(shard.appender().append_offsets(w.now(), key(0), &offsets, asked), unverified);
         // A coordinator of an earlier epoch says that the transaction goes on: it does not know that another one has ended it.
-        let asked = shard.verification_of(key(0), 1);
-        assert_eq!(shard.append_offsets(w.now(), key(0), &offsets, asked.by(-1)), unverified);
-        shard.append_offsets(w.now(), key(0), &offsets, asked.by(0)).expect("it is the next one");
+        let asked = shard.appender().verification_of(key(0), 1);
+        assert_eq!(shard.appender().append_offsets(w.now(), key(0), &offsets, asked.by(-1)), unverified);
+        shard.appender().append_offsets(w.now(), key(0), &offsets, asked.by(0)).expect("it is the next one");
     });
 }
 
@@ -139,13 +145,14 @@ fn a_marker_of_the_transaction_before_keeps_no_batch_of_the_next_one_out() {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         send(&w, &shard, 1, 0).await;
         let next = batch(1, 1, 0);
-        assert!(shard.verification(key(0), BatchHeader::peek(&next).expect("a batch")).is_some());
+        assert!(shard.appender().verification(key(0), BatchHeader::peek(&next).expect("a batch")).is_some());
         let raised = Marker { producer_epoch: 1, transaction_version: 2, ..marker(1, 0, true) };
-        shard.end_transaction(w.now(), key(0), raised).expect("taken");
+        shard.appender().end_transaction(w.now(), key(0), raised).expect("taken");
         shard
+            .appender()
             .append_verified(w.now(), key(0), &next, Verification::ByEpoch)
             .expect("it belongs to the next one");
-        let late = shard.append_verified(w.now(), key(0), &batch(1, 0, 1), Verification::ByEpoch);
+        let late = shard.appender().append_verified(w.now(), key(0), &batch(1, 0, 1), Verification::ByEpoch);
         assert!(matches!(late, Err(AppendError::Producer(ProducerError::InvalidEpoch { .. }))));
     });
 }
@@ -216,7 +223,10 @@ fn a_transaction_outlives_a_power_cut_and_ends_after_it() {
         world.run(async |w| {
             let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
             assert_eq!(stable(&shard), 0);
-            assert_eq!(shard.open_transaction(key(0), 1).map(|open| open.first_offset), Some(Offset(0)));
+            assert_eq!(
+                shard.appender().open_transaction(key(0), 1).map(|open| open.first_offset),
+                Some(Offset(0))
+            );
         });
     }
     world.crash();
@@ -244,7 +254,7 @@ fn a_log_that_is_cut_far_back_knows_what_was_open_there() {
             end(&w, &shard, 1, round % 2 == 0).await;
         }
         shard.truncate(key(0), Offset(open_at + 1), LeaderEpoch(1)).await.expect("cut");
-        let open = shard.open_transaction(key(0), 1).expect("its end was cut");
+        let open = shard.appender().open_transaction(key(0), 1).expect("its end was cut");
         assert_eq!((open.first_offset.0, stable(&shard)), (open_at, open_at));
         assert_eq!(all_aborted(&shard).await.len(), 10);
     });
@@ -319,8 +329,8 @@ fn deletion_during_a_fetch_does_not_expose_aborted_records() {
             w.sleep(READ_DELAY * disk_read + READ_DELAY / 2).await;
             w.faults(|f| f.reads_late = Duration::ZERO);
             let request = DeleteRecords { key: key(0), before: None };
-            shard.delete_records(&[request]).await.remove(0).expect("deleted");
-            shard.apply_retention(w.now()).await;
+            shard.retention().delete_records(&[request]).await.remove(0).expect("deleted");
+            shard.retention().apply_retention(w.now()).await;
             fetch.join().await.map(|fetched| fetched.aborted.iter().map(|txn| txn.first).collect::<Vec<_>>())
         })
     };

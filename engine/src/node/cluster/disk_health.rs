@@ -118,7 +118,11 @@ impl<R: Runtime> Core<R> {
             let mut is_full = false;
             for core in (0..self.node.cores).map(CoreId) {
                 let probe = |core: Rc<Self>| async move {
-                    (core.shard.is_offline(), core.shard.oldest_frame_age(), core.shard.space_level())
+                    (
+                        core.shard.is_offline(),
+                        core.shard.journal().oldest_frame_age(),
+                        core.shard.space().space_level(),
+                    )
                 };
                 let (is_offline, longest, space) = self.call(core, probe).await;
                 (has_failed, latency) = (has_failed || is_offline, latency.max(longest));
@@ -160,7 +164,11 @@ impl<R: Runtime> Core<R> {
             let mut unwritable = Vec::new();
             for core in (0..self.node.cores).map(CoreId) {
                 unwritable.extend(
-                    self.call(core, |core| async move { core.shard.unwritable_leader_partitions() }).await,
+                    self.call(
+                        core,
+                        |core| async move { core.shard.replica_log().unwritable_leader_partitions() },
+                    )
+                    .await,
                 );
             }
             let persistent: Vec<PartitionKey> =

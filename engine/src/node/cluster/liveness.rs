@@ -149,8 +149,9 @@ impl<R: Runtime> Core<R> {
         let incomplete = self.possibly_incomplete_partitions().await;
         let mut quarantined = Vec::new();
         for core in (0..self.node.cores).map(CoreId) {
-            quarantined
-                .extend(self.call(core, |core| async move { core.shard.quarantined_followers() }).await);
+            quarantined.extend(
+                self.call(core, |core| async move { core.shard.replica_log().quarantined_followers() }).await,
+            );
         }
         let mut was_relaxed = read_unflushed(&self.disk).await.unwrap_or_default();
         // A topic may have been made durable while this broker was down.
@@ -210,7 +211,7 @@ impl<R: Runtime> Core<R> {
         for core in (0..self.node.cores).map(CoreId) {
             let incomplete = self.call(core, |core| async move {
                 let may_be_incomplete = |key: &PartitionKey| {
-                    core.replicas.may_have_lost_records.get() || core.shard.is_quarantined(*key)
+                    core.replicas.may_have_lost_records.get() || core.shard.replica_log().is_quarantined(*key)
                 };
                 let catalog = core.catalog();
                 let own = catalog.topics().flat_map(|entry| core.own_partitions(entry));

@@ -106,13 +106,14 @@ impl<R: Runtime> Core<R> {
     }
 
     fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
-        let ends = self.shard.replica_offsets(key)?;
+        let ends = self.shard.replica_log().replica_offsets(key)?;
         Some(LogReport {
-            leader_epoch: self.shard.leader_epoch(key)?,
+            leader_epoch: self.shard.table().leader_epoch(key)?,
             last_epoch: ends.last_epoch,
             log_end: ends.log_end,
-            high_watermark: self.shard.committed_end(key),
-            is_writable: !self.shard.is_quarantined(key) && !self.shard.has_failed_file(key),
+            high_watermark: self.shard.replica_log().committed_end(key),
+            is_writable: !self.shard.replica_log().is_quarantined(key)
+                && !self.shard.replica_log().has_failed_file(key),
         })
     }
 }

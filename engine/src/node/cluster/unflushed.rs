@@ -59,9 +59,9 @@ async fn flush<R: Runtime>(core: &Rc<Core<R>>, topics: &BTreeSet<TopicId>) -> bo
         let flushed = core.call(id, move |core: Rc<Core<R>>| async move {
             let catalog = core.catalog();
             topics.iter().filter_map(|id| catalog.topic_by_id(*id)).all(|entry| !entry.settings.is_relaxed())
-                && core.shard.until_durable(core.shard.last_ticket()).await.is_ok()
+                && core.shard.until_durable(core.shard.journal().last_ticket()).await.is_ok()
                 && !core.is_stopping()
-                && matches!(core.shard.checkpoint_both().await, Ok(true))
+                && matches!(core.shard.checkpointer().checkpoint_both().await, Ok(true))
         });
         if !flushed.await {
             return false;

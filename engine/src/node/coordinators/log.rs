@@ -39,8 +39,8 @@ pub(crate) async fn append<R: Runtime>(
         return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
     }
     let attempt = || match verification {
-        None => core.shard.append_for(AppendPurpose::Commit, core.now(), key, batch),
-        Some(verification) => core.shard.append_offsets(core.now(), key, batch, verification),
+        None => core.shard.appender().append_for(AppendPurpose::Commit, core.now(), key, batch),
+        Some(verification) => core.shard.appender().append_offsets(core.now(), key, batch, verification),
     };
     append_until_committed(core, (key, epoch), attempt).await
 }
@@ -54,7 +54,10 @@ pub(crate) async fn end_transaction<R: Runtime>(
     (key, epoch): (PartitionKey, LeaderEpoch),
     marker: Marker,
 ) -> Result<(), CoordinatorAppendFailure> {
-    append_until_committed(core, (key, epoch), || core.shard.end_transaction(core.now(), key, marker)).await
+    append_until_committed(core, (key, epoch), || {
+        core.shard.appender().end_transaction(core.now(), key, marker)
+    })
+    .await
 }
 
 async fn append_until_committed<R: Runtime>(
@@ -64,7 +67,7 @@ async fn append_until_committed<R: Runtime>(
 ) -> Result<(), CoordinatorAppendFailure> {
     loop {
         // A newer coordinator may have loaded the log while this append waited for buffer space.
-        if core.shard.leader_epoch(key) > Some(epoch) {
+        if core.shard.table().leader_epoch(key) > Some(epoch) {
             return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
         }
         match attempt() {
@@ -76,7 +79,11 @@ async fn append_until_committed<R: Runtime>(
                     .map_err(|_| CoordinatorAppendFailure::InDoubt(ticket))?;
                 // Wait for the ISR, so that the next coordinator has the records too.
                 let is_committed = planted(Bug::CommitAlone)
-                    || core.shard.until_committed(key, appended.leader_epoch, appended.end).await;
+                    || core
+                        .shard
+                        .replica_log()
+                        .until_committed(key, appended.leader_epoch, appended.end)
+                        .await;
                 return if is_committed {
                     Ok(())
                 } else {
@@ -117,7 +124,7 @@ pub(crate) async fn load<M: CoordinatorMachine, R: Runtime>(
     key: PartitionKey,
 ) -> Result<M, String> {
     // The previous coordinator may have acknowledged records that are still above the local high watermark.
-    if !planted(Bug::LoadUnsettled) && !core.shard.until_log_committed(key).await {
+    if !planted(Bug::LoadUnsettled) && !core.shard.replica_log().until_log_committed(key).await {
         return Err("this broker lost the leadership before the log was committed".to_owned());
     }
     let mut coordinator = M::empty(&core.catalog());
@@ -145,13 +152,13 @@ async fn next_batches<R: Runtime>(
 ) -> Result<Option<Vec<u8>>, FetchError> {
     let epoch = core.shard.bounds(key)?.leader_epoch;
     loop {
-        match log.next_replicated(&core.shard, |range| core.expects_repair(key, range)).await {
+        match log.next_replicated(core.shard.reader(), |range| core.expects_repair(key, range)).await {
             Err(error @ FetchError::Repairing(_)) => {
                 if let Some(suppressed) = core.log_limiter.admit(core.monotonic()) {
                     tracing::warn!(partition = %key, suppressed, "coordinator cannot finish loading: {error}");
                 }
                 core.runtime.sleep(REPAIR_POLL).await;
-                if core.shard.follows(key, epoch) || core.is_stopping() {
+                if core.shard.replica_log().follows(key, epoch) || core.is_stopping() {
                     return Err(error);
                 }
             }

@@ -56,7 +56,7 @@ impl<R: Runtime> Core<R> {
         // Check the shard's role too: until this broker registers, the metadata may describe its previous incarnation.
         let is_led = |key, state: &Partition| {
             let is_here = self.node.leads(state) && self.node.core_of(state) == self.id;
-            is_here && !self.shard.follows(key, state.leader_epoch)
+            is_here && !self.shard.replica_log().follows(key, state.leader_epoch)
         };
         let mut hosts = coordinators.hosts.borrow_mut();
         hosts.retain(|_, host| {
@@ -116,7 +116,7 @@ impl<R: Runtime> Core<R> {
         request: M::Request,
     ) -> Result<M::Response, CoordinatorNotReady> {
         let host = M::hosts(self).host(partition)?;
-        if self.shard.follows(host.key, host.epoch) {
+        if self.shard.replica_log().follows(host.key, host.epoch) {
             return Err(CoordinatorNotReady::Unavailable);
         }
         let is_full = host.append_bytes.get() >= COORDINATOR_APPENDS_BYTES_MAX;
@@ -155,7 +155,7 @@ impl<R: Runtime> Core<R> {
                 host.step(|coordinator, out| coordinator.tick(now, out));
                 if now.mono.since(host.last_expiration.get()) >= interval {
                     host.last_expiration.set(now.mono);
-                    let trusted_now = Now { wall: self.shard.trusted_time(now), ..now };
+                    let trusted_now = Now { wall: self.shard.clock().trusted_time(now), ..now };
                     host.step(|coordinator, out| coordinator.expire(trusted_now, out));
                 }
                 self.end_work(work).await;
@@ -223,7 +223,7 @@ async fn run<M: HostedCoordinator, R: Runtime>(core: Rc<Core<R>>, host: Rc<Coord
             Err(CoordinatorAppendFailure::Refused(error)) => Err(error),
             Err(CoordinatorAppendFailure::InDoubt(ticket)) => {
                 host.stop();
-                core.shard.until_eventually_durable(ticket).await;
+                core.shard.journal().until_eventually_durable(ticket).await;
                 if !core.is_stopping() {
                     core.reload_coordinator(&host);
                 }

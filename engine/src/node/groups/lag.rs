@@ -162,10 +162,10 @@ async fn query_lag<R: Runtime>(
         let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
         let mut unread = query.cached.filter(|cached| lag > 0 && cached.offset == from);
         if lag > 0 && unread.is_none() {
-            let is_hot = core.shard.is_in_memory(query.key, from);
+            let is_hot = core.shard.reader().is_in_memory(query.key, from);
             if is_hot || cold_left > 0 {
                 cold_left -= usize::from(!is_hot);
-                let timestamp_ms = core.shard.time_at(query.key, from).await.ok().flatten();
+                let timestamp_ms = core.shard.reader().time_at(query.key, from).await.ok().flatten();
                 unread = timestamp_ms.map(|timestamp_ms| FirstUnread { offset: from, timestamp_ms });
             }
         }

@@ -35,7 +35,7 @@ impl<R: Runtime> Core<R> {
         if planted(Bug::KeepMoved) {
             return;
         }
-        let withdrawn = self.shard.withdraw(key);
+        let withdrawn = self.shard.host().withdraw(key);
         self.moves.removals.borrow_mut().insert(key, withdrawn);
         if !self.moves.is_removing.replace(true) {
             self.runtime.spawn(self.clone().remove_replicas());
@@ -76,7 +76,7 @@ impl<R: Runtime> Core<R> {
             if pending.is_empty() {
                 break;
             }
-            let removed = self.shard.remove_withdrawn(&pending).await;
+            let removed = self.shard.host().remove_withdrawn(&pending).await;
             if removed != Ok(true) {
                 if let Err(error) = removed
                     && !std::mem::replace(&mut has_warned, true)
@@ -114,7 +114,7 @@ impl<R: Runtime> Core<R> {
             if !entry.topic.keyed().any(|(key, _)| is_elsewhere(key)) {
                 continue;
             }
-            match self.shard.partitions_with_files(entry.topic.id).await {
+            match self.shard.host().partitions_with_files(entry.topic.id).await {
                 // Check again, because a partition may have been assigned here during the listing.
                 Ok(on_disk) => on_disk
                     .into_iter()

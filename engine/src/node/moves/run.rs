@@ -97,7 +97,8 @@ impl<R: Runtime> Core<R> {
     async fn transfer_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
         // Validate first, so that a rejected move never blocks appends.
         let is_assigned = decide(&self.catalog(), self.node.cores, key, to)?.is_none();
-        let (source, state) = self.shard.begin_move_out(key).await.map_err(|error| error.to_string())?;
+        let (source, state) =
+            self.shard.host().begin_move_out(key).await.map_err(|error| error.to_string())?;
         let target = self.call(to, move |core| async move { core.adopt_partition(key, state).await }).await;
         let assigned = match &target {
             Ok(_) => self.commit_core_assignment(key, to).await,
@@ -107,18 +108,18 @@ impl<R: Runtime> Core<R> {
             (Ok(()), Ok(target)) => {
                 // Otherwise this core dropped the partition when it applied the metadata change.
                 if is_assigned {
-                    let has_left = self.shard.complete_move_out(key);
+                    let has_left = self.shard.host().complete_move_out(key);
                     assert!(has_left, "{key} must be quiesced during its move");
                 }
-                self.call(to, move |core| async move { core.shard.release(target) }).await;
-                self.shard.release(source);
+                self.call(to, move |core| async move { core.shard.host().release(target) }).await;
+                self.shard.host().release(source);
                 Ok(())
             }
             (assigned, target) => {
                 if let Ok(target) = target {
-                    self.call(to, move |core| async move { core.shard.abort_move_in(target) }).await;
+                    self.call(to, move |core| async move { core.shard.host().abort_move_in(target) }).await;
                 }
-                self.shard.abort_move_out(source).await;
+                self.shard.host().abort_move_out(source).await;
                 assigned
             }
         }
@@ -132,7 +133,7 @@ impl<R: Runtime> Core<R> {
         let catalog = self.catalog();
         let entry = catalog.topic_by_id(key.topic).filter(|_| catalog.image().partition(key).is_some());
         let hosted = hosted(&self.node, entry.ok_or("the partition was deleted")?, key);
-        self.shard.begin_move_in(hosted, state).await.map_err(|error| error.to_string())
+        self.shard.host().begin_move_in(hosted, state).await.map_err(|error| error.to_string())
     }
 
     /// Assigns the partition to the new core in the metadata. On success, every core has applied the change.
@@ -158,14 +159,15 @@ impl<R: Runtime> Core<R> {
     async fn checkpoint_moves(self: &Rc<Self>) {
         let targets = self.moves.unconfirmed_targets.borrow().clone();
         for core in targets {
-            let checkpointed =
-                self.call(core, |core| async move { core.shard.checkpoint_both().await }).await;
+            let checkpointed = self
+                .call(core, |core| async move { core.shard.checkpointer().checkpoint_both().await })
+                .await;
             if checkpointed != Ok(true) {
                 return;
             }
         }
         self.moves.unconfirmed_targets.borrow_mut().clear();
-        self.shard.stop_checkpointing_moved();
+        self.shard.host().stop_checkpointing_moved();
     }
 }
 

@@ -33,7 +33,7 @@ impl<R: Runtime> Core<R> {
         let waiting = UnackedProduce { ticket: appends.ticket(), appended_at, completion };
         let ready = match appends.acks() {
             Acks::All { deadline: until } => {
-                let now = |key| self.shard.commit_position(key);
+                let now = |key| self.shard.replica_log().commit_position(key);
                 let delayed =
                     self.purgatory.borrow_mut().delay_produce(appends.appended(), until, waiting, now);
                 if delayed.is_none() {
@@ -76,7 +76,7 @@ impl<R: Runtime> Core<R> {
     /// Sends the produce and replication responses that each commit releases. Runs until its task is cancelled.
     pub async fn run_acks(self: Rc<Self>) {
         loop {
-            let wait = self.shard.durable_signal().wait();
+            let wait = self.shard.journal().durable_signal().wait();
             loop {
                 let work = self.begin_work();
                 self.send_durable_responses();
@@ -97,7 +97,7 @@ impl<R: Runtime> Core<R> {
     fn propagate_partition_changes(self: &Rc<Self>) {
         let (mut purgatory, mut grown) = (self.purgatory.borrow_mut(), SmallVec::<[_; 4]>::new());
         let has_followers = self.replicas.has_followers();
-        self.shard.take_changes(|key, high_watermark| {
+        self.shard.table().take_changes(|key, high_watermark| {
             purgatory.partition_changed(key, high_watermark);
             if has_followers {
                 grown.push(key);
@@ -114,7 +114,7 @@ impl<R: Runtime> Core<R> {
     /// Fails this partition with `error` in every produce request that waits for its high watermark.
     pub(in crate::node) fn fail_delayed_produces(&self, key: PartitionKey, error: AckError) {
         if self.purgatory.borrow_mut().fail_partition(key, error) {
-            self.shard.durable_signal().notify();
+            self.shard.journal().durable_signal().notify();
         }
     }
 
@@ -131,7 +131,7 @@ impl<R: Runtime> Core<R> {
     /// Times out the delayed produce requests whose `timeout_ms` has elapsed.
     pub(in crate::node) fn expire_produces(&self) {
         if self.purgatory.borrow_mut().expire(self.monotonic()) {
-            self.shard.durable_signal().notify();
+            self.shard.journal().durable_signal().notify();
         }
     }
 
@@ -170,7 +170,7 @@ impl<R: Runtime> Core<R> {
     fn count_frame_ack(&self, ticket: Ticket) -> Option<FrameTimes> {
         let mut frame = self.acks.frame.get().filter(|frame| frame.times.ticket == ticket.0);
         if frame.is_none() {
-            let times = self.shard.frame_times(ticket)?;
+            let times = self.shard.journal().frame_times(ticket)?;
             frame = Some(AckedFrame { times, acks: 0 });
             self.record_frame_latency(frame);
         }
@@ -194,7 +194,9 @@ impl<R: Runtime> Core<R> {
         let last =
             self.acks.last_counted_ticket.replace(durable).max(durable.saturating_sub(FRAMES_KEPT as u64));
         for ticket in last + 1..=durable {
-            if let Some(times) = self.shard.frame_times(Ticket(ticket)).filter(|times| times.flushed) {
+            if let Some(times) =
+                self.shard.journal().frame_times(Ticket(ticket)).filter(|times| times.flushed)
+            {
                 self.clocks.record_flush(times.bytes);
             }
         }

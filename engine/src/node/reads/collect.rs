@@ -137,12 +137,17 @@ impl<R: Runtime> Core<R> {
     ) -> Option<Result<CollectedPartition<R>, FetchError>> {
         let mut slices = SmallVec::new();
         let (limits, push) = ((request.bytes_max, at_least_one), |slice| slices.push(slice));
-        let (bounds, bytes, aborted) =
-            match self.shard.read_from_memory(request.isolation, request.key, request.from, limits, push) {
-                Err(error) => return Some(Err(self.consumer_error(request, error))),
-                Ok((MemoryRead::NotInMemory(_), _)) => return None,
-                Ok((MemoryRead::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
-            };
+        let (bounds, bytes, aborted) = match self.shard.reader().read_from_memory(
+            request.isolation,
+            request.key,
+            request.from,
+            limits,
+            push,
+        ) {
+            Err(error) => return Some(Err(self.consumer_error(request, error))),
+            Ok((MemoryRead::NotInMemory(_), _)) => return None,
+            Ok((MemoryRead::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
+        };
         // No memory was reserved for copying a batch that exceeds the partition's limit.
         let keep = bytes > request.bytes_max
             || (bytes <= *allowed && bytes >= slices.len() * SLICE_BYTES_MIN)

@@ -67,7 +67,13 @@ impl<R: Runtime> Core<R> {
         let start = pieces.len();
         let push = |slice| pieces.push(RecordBytes::Local(slice));
         let limits = (request.bytes_max, at_least_one);
-        match self.shard.read_from_memory(request.isolation, request.key, request.from, limits, push)? {
+        match self.shard.reader().read_from_memory(
+            request.isolation,
+            request.key,
+            request.from,
+            limits,
+            push,
+        )? {
             (MemoryRead::Served { bounds, bytes, .. }, aborted) => {
                 Ok(Some(LocalMemoryRead { bounds, pieces: start..pieces.len(), bytes, aborted }))
             }

@@ -22,7 +22,8 @@ impl<R: Runtime> Core<R> {
     /// On a follower: the offset from which the leader lacks committed records, if `request` would truncate any.
     pub(super) fn committed_divergence(&self, request: &ReplicatePartition) -> Option<Offset> {
         let ReplicatePartition { key, from, previous_epoch, .. } = *request;
-        let (ends, committed) = (self.shard.replica_offsets(key)?, self.shard.committed_end(key));
+        let (ends, committed) =
+            (self.shard.replica_log().replica_offsets(key)?, self.shard.replica_log().committed_end(key));
         // An unclean election resets the high watermark to the log start, which may itself be beyond the
         // new leader's log.
         if committed == ends.log_start && self.had_unclean_election(key) {
@@ -35,14 +36,14 @@ impl<R: Runtime> Core<R> {
         let is_compacted =
             self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.settings.cleanup.compacts());
         let is_resent = is_resent(request, committed, is_compacted);
-        let to = self.shard.follower_truncation_offset(key, previous_epoch, from).min(from);
+        let to = self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from).min(from);
         (to < committed && !is_resent).then_some(to)
     }
 
     /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed,
     /// because the local high watermark lags behind the acknowledgements.
     pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaOffsets) {
-        let Some(ends) = self.shard.replica_offsets(key) else { return };
+        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
         let unclean_epoch = self.catalog().image().partition(key).and_then(|state| state.unclean_epoch);
         let first = ends.log_end.max(before.log_start);
         if first < before.log_end && Some(before.last_epoch) < unclean_epoch {

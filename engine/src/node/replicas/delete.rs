@@ -20,7 +20,7 @@ impl<R: Runtime> Core<R> {
         deletions: &[DeleteRecords],
         timeout: Duration,
     ) -> Vec<Option<Result<Offset, DeleteRecordsError>>> {
-        let outcomes = self.shard.delete_records(deletions).await;
+        let outcomes = self.shard.retention().delete_records(deletions).await;
         let client_outcome = |(deletion, outcome): (&DeleteRecords, Result<_, _>)| {
             Some(outcome.map_err(|error| self.client_delete_error(deletion.key, error)))
         };

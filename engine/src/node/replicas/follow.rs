@@ -49,7 +49,7 @@ impl<R: Runtime> Core<R> {
                 (PendingReplicateResponse { response, ticket: None, leader_offsets: Vec::new() }, Vec::new());
             for request in partitions {
                 let is_closed = matches!(request.mode, ReplicateMode::ClosedSegment(_))
-                    || self.shard.is_copying(request.key);
+                    || self.shard.copier().is_copying(request.key);
                 if is_closed || inbox.deferred_counts.borrow().contains_key(&request.key) {
                     *inbox.deferred_counts.borrow_mut().entry(request.key).or_default() += 1;
                     deferred.push(request);
@@ -103,6 +103,7 @@ impl<R: Runtime> Core<R> {
         // The high watermark and log start offset cannot pass the durable end, so they are applied after the flush.
         let lags = self
             .shard
+            .replica_log()
             .replica_offsets(key)
             .is_some_and(|ends| ends.log_start < log_start || ends.high_watermark < high_watermark);
         if lags && let ReplicateResult::Appended(_) = result {
@@ -123,10 +124,11 @@ impl<R: Runtime> Core<R> {
         if self.node.is_diverged.load(Ordering::Relaxed) {
             return REFUSED;
         }
-        if self.shard.leader_epoch(key) < Some(epoch) && !self.wait_for_leader_epoch(key, epoch).await {
+        if self.shard.table().leader_epoch(key) < Some(epoch) && !self.wait_for_leader_epoch(key, epoch).await
+        {
             return REFUSED;
         }
-        match self.shard.leader_epoch(key) {
+        match self.shard.table().leader_epoch(key) {
             // The sender is a stale leader.
             Some(newest) if epoch < newest && !planted(Bug::FollowOlderLeader) => return REFUSED,
             // The request arrived before the metadata that announces the new leader.
@@ -139,15 +141,15 @@ impl<R: Runtime> Core<R> {
             return REFUSED;
         }
         let closed = match request.mode {
-            ReplicateMode::ClosedSegment(until) if self.shard.may_copy_closed(key) => Some(until),
+            ReplicateMode::ClosedSegment(until) if self.shard.copier().may_copy_closed(key) => Some(until),
             _ => None,
         };
         // A partly received segment is not part of the log yet, so the request continues that segment instead.
-        let continues_segment = closed.is_some() && self.shard.copied_end(key, epoch) == Some(from);
+        let continues_segment = closed.is_some() && self.shard.copier().copied_end(key, epoch) == Some(from);
         // Rare paths are boxed. Otherwise their 6 KiB of future state would be copied for every request.
         if !continues_segment
-            && self.shard.is_copying(key)
-            && let Err(error) = Box::pin(self.shard.adopt_copied(key)).await
+            && self.shard.copier().is_copying(key)
+            && let Err(error) = Box::pin(self.shard.copier().adopt_copied(key)).await
         {
             tracing::warn!(partition = %key, %error, "failed to add a partly replicated segment to the log; the leader will retry");
             return REFUSED;
@@ -162,7 +164,7 @@ impl<R: Runtime> Core<R> {
             if let Some(offset) = self.committed_divergence(request) {
                 return (ReplicateResult::Ahead(offset), None);
             }
-            let Some(before) = self.shard.replica_offsets(key) else { return REFUSED };
+            let Some(before) = self.shard.replica_log().replica_offsets(key) else { return REFUSED };
             if let Err(error) = Box::pin(self.align_with_leader(request)).await {
                 tracing::warn!(partition = %key, from = from.0, %error, "failed to truncate the follower's log to match the leader; the leader will retry");
                 return REFUSED;
@@ -170,14 +172,19 @@ impl<R: Runtime> Core<R> {
             self.log_truncated_commits(key, before);
         }
         // After a file failure, refuse probes too. Otherwise this replica would rejoin the ISR until the next append.
-        let Some(ends) = self.shard.replica_offsets(key).filter(|_| !self.shard.has_failed_file(key)) else {
+        let Some(ends) = self
+            .shard
+            .replica_log()
+            .replica_offsets(key)
+            .filter(|_| !self.shard.replica_log().has_failed_file(key))
+        else {
             return REFUSED;
         };
         // The leader does not know the epochs of records below its log start offset.
         let is_compared =
             ends.log_start < ends.log_end && from > request.log_start && !planted(Bug::CompareEndsAlone);
         let is_same = ends.log_end == from && (!is_compared || ends.last_epoch == request.previous_epoch);
-        if !(is_same || continues_segment) || self.shard.is_quarantined(key) {
+        if !(is_same || continues_segment) || self.shard.replica_log().is_quarantined(key) {
             return (ReplicateResult::Diverged(ends.last_epoch, ends.log_end), None);
         }
         let is_internal = self.catalog().topic_by_id(key.topic).is_some_and(|entry| entry.internal);
@@ -196,12 +203,15 @@ impl<R: Runtime> Core<R> {
                 break;
             };
             let outcome = match closed {
-                Some(until) => Box::pin(self.shard.copy_closed((key, epoch, from), until, purpose, batch))
-                    .await
-                    .map(|end| (None, end)),
+                Some(until) => {
+                    Box::pin(self.shard.copier().copy_closed((key, epoch, from), until, purpose, batch))
+                        .await
+                        .map(|end| (None, end))
+                }
                 None => {
                     match self
                         .shard
+                        .replica_log()
                         .append_replicated_batch(|| self.now(), (key, epoch, from), purpose, batch)
                         .await
                     {
@@ -219,13 +229,15 @@ impl<R: Runtime> Core<R> {
             }
             rest = after;
         }
-        self.shard.raise_high_watermark(key, request.high_watermark);
+        self.shard.replica_log().raise_high_watermark(key, request.high_watermark);
         self.replicas.record_lag(key, request.high_watermark, end);
         match last {
             _ if closed.is_some() && rest.is_empty() => (ReplicateResult::Appended(end), None),
             None if !request.records.is_empty() => REFUSED,
             // The response to a probe covers all earlier appends, so it must wait until they are durable.
-            None if ends.durable < end => (ReplicateResult::Appended(end), Some(self.shard.last_ticket())),
+            None if ends.durable < end => {
+                (ReplicateResult::Appended(end), Some(self.shard.journal().last_ticket()))
+            }
             last => (ReplicateResult::Appended(end), last),
         }
     }
@@ -242,16 +254,16 @@ impl<R: Runtime> Core<R> {
     /// Truncates or resets the local log as the request's mode demands.
     async fn align_with_leader(&self, request: &ReplicatePartition) -> Result<(), TruncateError> {
         let ReplicatePartition { key, epoch, previous_epoch, .. } = *request;
-        let Some(ends) = self.shard.replica_offsets(key) else { return Ok(()) };
+        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return Ok(()) };
         let to = match request.mode {
             ReplicateMode::Truncate => {
-                self.shard.follower_truncation_offset(key, previous_epoch, request.from)
+                self.shard.replica_log().follower_truncation_offset(key, previous_epoch, request.from)
             }
             _ => request.from,
         };
         match request.mode {
             ReplicateMode::Truncate | ReplicateMode::Reset
-                if to == ends.log_end && self.shard.is_quarantined(key) =>
+                if to == ends.log_end && self.shard.replica_log().is_quarantined(key) =>
             {
                 self.shard.truncate(key, to, epoch).await
             }
@@ -260,16 +272,19 @@ impl<R: Runtime> Core<R> {
             ReplicateMode::Truncate | ReplicateMode::Reset
                 if request.from < ends.log_start && self.had_unclean_election(key) =>
             {
-                self.shard.truncate_fully_and_start_at(key, request.log_start.min(request.from), epoch).await
+                self.shard
+                    .truncator()
+                    .truncate_fully_and_start_at(key, request.log_start.min(request.from), epoch)
+                    .await
             }
             ReplicateMode::Truncate if to < ends.log_end => {
-                self.shard.truncate_to_batch_boundary(key, to, epoch).await
+                self.shard.replica_log().truncate_to_batch_boundary(key, to, epoch).await
             }
             ReplicateMode::Reset if ends.log_end > to => {
                 self.shard.truncate(key, ends.log_start, epoch).await
             }
             ReplicateMode::Reset if ends.log_end < to => {
-                self.shard.truncate_fully_and_start_at(key, to, epoch).await
+                self.shard.truncator().truncate_fully_and_start_at(key, to, epoch).await
             }
             _ => Ok(()),
         }
@@ -280,7 +295,7 @@ impl<R: Runtime> Core<R> {
     }
 
     fn step_down(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
-        self.shard.set_role(key, Role::Follower, epoch);
+        self.shard.replica_log().set_role(key, Role::Follower, epoch);
         self.stop_leading(key);
     }
 }

@@ -18,7 +18,7 @@
 //! | `status` | partition counts and quorum status for metrics and admin pages |
 //!
 //! A leader sends batches while it is still writing them, so all replicas flush concurrently before an `acks=all`
-//! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `shard/replicate`
+//! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `ReplicaLog`
 //! explains why that is safe.
 
 pub(crate) mod counts;

@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 impl<R: Runtime> Core<R> {
     /// Runs until every replica that recovery quarantined on this core is back in service or deleted.
     pub(in crate::node) async fn resolve_quarantine(self: Rc<Self>, session: BrokerSession) {
-        let mut keys = self.shard.quarantined_followers();
+        let mut keys = self.shard.replica_log().quarantined_followers();
         // Until this broker has registered, the metadata may show an election that preceded the loss.
         self.until_registered(&session).await;
         keys.iter().for_each(|&key| self.log_if_offline(key));
@@ -22,7 +22,7 @@ impl<R: Runtime> Core<R> {
                 self.resume_if_elected(key).await;
             }
             self.runtime.sleep(POLL_INTERVAL).await;
-            keys.retain(|&key| self.shard.is_quarantined(key));
+            keys.retain(|&key| self.shard.replica_log().is_quarantined(key));
         }
     }
 
@@ -35,7 +35,7 @@ impl<R: Runtime> Core<R> {
             tracing::error!(
                 topic = catalog.topic_by_id(key.topic).map_or("", |entry| &entry.topic.name),
                 partition = key.index,
-                log_end = self.shard.replica_offsets(key).map(|ends| ends.log_end.0),
+                log_end = self.shard.replica_log().replica_offsets(key).map(|ends| ends.log_end.0),
                 "partition is offline: its only complete copy may have lost records. Its files are kept. To accept the loss \
                  of all records from log_end on, back up the data directory and run `ringlog partition elect --unclean` for it"
             );
@@ -49,8 +49,11 @@ impl<R: Runtime> Core<R> {
         };
         // A sole replica left the ISR when it registered, so only an unclean election can have brought it back.
         let is_accepted = state.replicas.len() == 1 || state.unclean_epoch == Some(state.leader_epoch);
-        let Some(ends) =
-            self.shard.replica_offsets(key).filter(|_| is_accepted && self.shard.is_quarantined(key))
+        let Some(ends) = self
+            .shard
+            .replica_log()
+            .replica_offsets(key)
+            .filter(|_| is_accepted && self.shard.replica_log().is_quarantined(key))
         else {
             return;
         };

@@ -46,17 +46,17 @@ impl<R: Runtime> Core<R> {
         let ReplicatePartition { key, epoch, .. } = *request;
         let is_empty = ends.log_start == ends.log_end;
         if is_empty {
-            self.shard.note_empty_follower(key, epoch);
+            self.shard.replica_log().note_empty_follower(key, epoch);
         }
-        match Continuity::of(request, || self.shard.is_copied_from(key, epoch)) {
+        match Continuity::of(request, || self.shard.replica_log().is_copied_from(key, epoch)) {
             Continuity::Append => Ok(()),
             Continuity::RestartAt(base) => {
                 // Boxed because it is rare, and its state would be copied for every message.
-                if let Err(error) = Box::pin(self.shard.reset_log(key, base, epoch)).await {
+                if let Err(error) = Box::pin(self.shard.truncator().reset_log(key, base, epoch)).await {
                     tracing::warn!(partition = %key, %error, "failed to restart a log at its leader's first batch; the leader will retry");
                     return Err(ReplicateResult::Refused);
                 }
-                self.shard.note_empty_follower(key, epoch);
+                self.shard.replica_log().note_empty_follower(key, epoch);
                 Ok(())
             }
             Continuity::Rebuild => {
@@ -81,8 +81,8 @@ impl<R: Runtime> Core<R> {
         }
         let truncates_committed = request.mode == ReplicateMode::Truncate
             && request.tombstones != Tombstones::Complete
-            && self.shard.follower_truncation_offset(key, previous_epoch, from)
-                < self.shard.committed_end(key)
+            && self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from)
+                < self.shard.replica_log().committed_end(key)
             && self.committed_divergence(request).is_none();
         let is_pending = self.replicas.repairs.borrow().awaits_leader(key, epoch);
         (truncates_committed || is_pending) && !self.ensure_leader_intact(request)
@@ -134,7 +134,7 @@ impl<R: Runtime> Core<R> {
         epoch: LeaderEpoch,
         corrupt_offset: Offset,
     ) {
-        let high_watermark = self.shard.committed_end(key);
+        let high_watermark = self.shard.replica_log().committed_end(key);
         let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark };
         self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
     }
@@ -171,15 +171,18 @@ impl<R: Runtime> Core<R> {
     async fn log_condition(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
         let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark } = *request;
         let is_in_sync = self.catalog().image().partition(key)?.isr.contains(&self.node.id);
-        let ends = self.shard.replica_offsets(key)?;
-        if is_in_sync && ends.durable >= high_watermark && self.shard.verify_log(key, epoch).await.ok()? {
+        let ends = self.shard.replica_log().replica_offsets(key)?;
+        if is_in_sync
+            && ends.durable >= high_watermark
+            && self.shard.scrubber().verify_log(key, epoch).await.ok()?
+        {
             return Some(LogCondition::Intact);
         }
         let from = corrupt_offset.max(ends.log_start);
         if from >= ends.durable {
             return Some(LogCondition::LacksRange);
         }
-        match self.shard.read_for_replica(key, from, 0).await {
+        match self.shard.replica_log().read_for_replica(key, from, 0).await {
             Ok(_) => Some(LogCondition::HasRange),
             Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
             Err(_) => None,
@@ -247,7 +250,7 @@ impl<R: Runtime> Core<R> {
                 (Offset::ZERO, "it is corrupt and could not be repaired in place")
             }
         };
-        self.shard.discard_log(key, start, epoch).await.map_err(|error| error.to_string())?;
+        self.shard.truncator().discard_log(key, start, epoch).await.map_err(|error| error.to_string())?;
         tracing::warn!(partition = %key, "rebuilding a replica from the leader: {reason}");
         Ok(())
     }

@@ -29,9 +29,9 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) async fn run_replica_repair(self: Rc<Self>) {
         for round in 0_usize.. {
             self.runtime.sleep(REPAIR_INTERVAL).await;
-            let corrupt = self.shard.ranges_to_repair();
+            let corrupt = self.shard.scrubber().ranges_to_repair();
             self.replicas.repairs.borrow_mut().retain(|key| corrupt.contains_key(key));
-            self.replicas.repairs.borrow_mut().expire_rebuilds(|key| self.shard.leader_epoch(key));
+            self.replicas.repairs.borrow_mut().expire_rebuilds(|key| self.shard.table().leader_epoch(key));
             // Rotate, so that partitions that cannot be repaired do not starve the others.
             let rotated = corrupt.iter().cycle().skip(round * RANGES_PER_ROUND % corrupt.len().max(1));
             for (key, ranges) in rotated.take(RANGES_PER_ROUND.min(corrupt.len())) {
@@ -86,7 +86,8 @@ impl<R: Runtime> Core<R> {
     ) {
         // Limit memory use: batches may be large, and many requests may arrive at once.
         let _permit = self.large_requests.lock().await;
-        let Ok(fetched) = self.shard.read_for_replica(request.key, request.first, RESPONSE_BYTES_MAX).await
+        let Ok(fetched) =
+            self.shard.replica_log().read_for_replica(request.key, request.first, RESPONSE_BYTES_MAX).await
         else {
             return;
         };
@@ -114,21 +115,21 @@ impl<R: Runtime> Core<R> {
         response: RepairResponse,
     ) {
         let key = response.key;
-        let repaired = self.shard.repair(key, &response.records).await;
+        let repaired = self.shard.scrubber().repair(key, &response.records).await;
         if matches!(repaired, Ok(_) | Err(RepairError::Busy)) {
             self.replicas.repairs.borrow_mut().record_progress(key);
         }
         match repaired {
             Ok(None) => {
                 tracing::info!(partition = %key, broker = peer.0.0, "repaired corrupt records from another replica");
-                if let Some(next) = self.shard.corrupt_ranges(key).first() {
+                if let Some(next) = self.shard.scrubber().corrupt_ranges(key).first() {
                     self.request_range(peer, key, next);
                 }
             }
             Ok(Some(rest)) => self.request_range(peer, key, &rest),
             // Unflushed blocks cannot be patched, and an idle core may not take a checkpoint for hours.
             Err(RepairError::Busy) => {
-                if let Err(error) = self.shard.flush_written().await {
+                if let Err(error) = self.shard.files().flush_written().await {
                     tracing::warn!(partition = %key, %error, "failed to flush segments before a repair");
                 }
             }

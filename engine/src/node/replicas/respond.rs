@@ -63,8 +63,8 @@ impl<R: Runtime> Core<R> {
     /// deletion is capped at the local high watermark.
     fn apply_leader_offsets(&self, offsets: &LeaderOffsets) -> Option<DeleteRecords> {
         let key = offsets.key;
-        self.shard.raise_high_watermark(key, offsets.high_watermark);
-        let ends = self.shard.replica_offsets(key)?;
+        self.shard.replica_log().raise_high_watermark(key, offsets.high_watermark);
+        let ends = self.shard.replica_log().replica_offsets(key)?;
         let before = offsets.log_start.min(ends.high_watermark);
         (before > ends.log_start && !planted(Bug::KeepDeleted))
             .then_some(DeleteRecords { key, before: Some(before) })
@@ -77,7 +77,7 @@ impl<R: Runtime> Core<R> {
         mut response: ReplicateResponse,
         deletions: Vec<DeleteRecords>,
     ) {
-        let outcomes = self.shard.delete_records(&deletions).await;
+        let outcomes = self.shard.retention().delete_records(&deletions).await;
         for (deletion, _) in deletions.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_err()) {
             response
                 .partitions
@@ -92,7 +92,8 @@ impl<R: Runtime> Core<R> {
         for entry in response.partitions.iter_mut().filter(|_| !planted(Bug::CountUnflushed)) {
             // Never report more than this request covered, even if more is durable by now: the leader's
             // log may differ there.
-            let durable = self.shard.replica_offsets(entry.key).map_or(Offset::ZERO, |ends| ends.durable);
+            let durable =
+                self.shard.replica_log().replica_offsets(entry.key).map_or(Offset::ZERO, |ends| ends.durable);
             if let ReplicateResult::Appended(end) = &mut entry.result {
                 *end = durable.min(*end);
             }

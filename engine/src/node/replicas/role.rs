@@ -29,13 +29,13 @@ impl<R: Runtime> Core<R> {
         for entry in catalog.topics() {
             for key in self.own_partitions(entry) {
                 let state = &entry.topic.partitions[key.index as usize];
-                if state.replicas.len() > 1 || has_peers && self.shard.is_quarantined(key) {
+                if state.replicas.len() > 1 || has_peers && self.shard.replica_log().is_quarantined(key) {
                     if !planted(Bug::ShowAllAfterRestart) {
-                        self.shard.reset_high_watermark(key);
+                        self.shard.replica_log().reset_high_watermark(key);
                     }
-                    self.shard.set_role(key, Role::Follower, state.leader_epoch);
+                    self.shard.replica_log().set_role(key, Role::Follower, state.leader_epoch);
                     if let Some(unclean) = state.unclean_epoch {
-                        self.shard.discard_stored_high_watermark(key, unclean);
+                        self.shard.replica_log().discard_stored_high_watermark(key, unclean);
                     }
                 }
             }
@@ -58,32 +58,33 @@ impl<R: Runtime> Core<R> {
         let state = &entry.topic.partitions[key.index as usize];
         let epoch = state.leader_epoch;
         if let Some(unclean) = state.unclean_epoch {
-            self.shard.discard_stored_high_watermark(key, unclean);
+            self.shard.replica_log().discard_stored_high_watermark(key, unclean);
         }
         if state.replicas.len() == 1 {
             self.replicas.leaders.borrow_mut().remove(&key);
-            let is_offline = self.shard.is_quarantined(key) && self.shard.follows(key, epoch);
-            return self.shard.set_role(
+            let is_offline =
+                self.shard.replica_log().is_quarantined(key) && self.shard.replica_log().follows(key, epoch);
+            return self.shard.replica_log().set_role(
                 key,
                 if is_offline { Role::Follower } else { Role::SoleReplica },
                 epoch,
             );
         }
         if !self.node.leads(state) || !self.is_registered(image) {
-            if state.unclean_epoch > self.shard.leader_epoch(key) && !planted(Bug::KeepShown) {
+            if state.unclean_epoch > self.shard.table().leader_epoch(key) && !planted(Bug::KeepShown) {
                 // An unclean election may have lost committed records, so the old high watermark must
                 // not block truncation.
-                self.shard.reset_high_watermark(key);
+                self.shard.replica_log().reset_high_watermark(key);
             }
-            self.shard.set_role(key, Role::Follower, epoch);
+            self.shard.replica_log().set_role(key, Role::Follower, epoch);
             return self.stop_leading(key);
         }
-        self.shard.set_role(key, Role::Leader, epoch);
-        if self.shard.leader_epoch(key) != Some(epoch) {
+        self.shard.replica_log().set_role(key, Role::Leader, epoch);
+        if self.shard.table().leader_epoch(key) != Some(epoch) {
             // A newer leader has already contacted this replica, so the metadata is stale.
             return;
         }
-        let Some(ends) = self.shard.replica_offsets(key) else { return };
+        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
         let now = self.monotonic();
         let others = state.replicas.iter().copied().filter(|&node| node != self.node.id);
         let followers = others.map(|node| (node, image.core_on(node, state)));
@@ -91,7 +92,7 @@ impl<R: Runtime> Core<R> {
             let mut leaders = self.replicas.leaders.borrow_mut();
             if leaders.get(&key).is_none_or(|leader| leader.epoch() != epoch) {
                 if planted(Bug::ShowAllAsLeader) {
-                    self.shard.raise_high_watermark(key, ends.durable);
+                    self.shard.replica_log().raise_high_watermark(key, ends.durable);
                 }
                 let followers = followers.clone();
                 let known = (ends.durable, ends.high_watermark);
@@ -124,7 +125,7 @@ impl<R: Runtime> Core<R> {
     /// Schedules requests to the followers of a partition and advances its high watermark. Called on the leader
     /// whenever the log grows or a follower's state changes.
     pub(in crate::node) fn drive_replication(self: &Rc<Self>, key: PartitionKey) {
-        let Some(ends) = self.shard.replica_offsets(key) else { return };
+        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
         let (ready, advanced) = {
             let mut leaders = self.replicas.leaders.borrow_mut();
             let Some(leader) = leaders.get_mut(&key) else { return };
@@ -138,16 +139,16 @@ impl<R: Runtime> Core<R> {
             self.replication_stream(peer).enqueue(key, is_awaited);
         }
         if let Some(high_watermark) = advanced {
-            self.shard.raise_high_watermark(key, high_watermark);
+            self.shard.replica_log().raise_high_watermark(key, high_watermark);
         }
     }
 
     /// Replicates batches as soon as the leader starts writing them to its own disk. Runs until its task is cancelled.
     pub(in crate::node) async fn run_early_replication(self: Rc<Self>) {
         loop {
-            let offered = self.shard.replicable_signal().wait();
+            let offered = self.shard.committer().replicable_signal().wait();
             let work = self.begin_work();
-            self.shard.take_replicable().into_iter().for_each(|key| self.drive_replication(key));
+            self.shard.committer().take_replicable().into_iter().for_each(|key| self.drive_replication(key));
             self.end_work(work).await;
             offered.await;
         }
@@ -167,13 +168,17 @@ impl<R: Runtime> Core<R> {
             for keys in keys.chunks(PARTITIONS_PER_YIELD) {
                 let work = self.begin_work();
                 for &key in keys {
-                    let Some(ends) = self.shard.replica_offsets(key) else {
+                    let Some(ends) = self.shard.replica_log().replica_offsets(key) else {
                         // The partition was deleted or moved off this core.
                         self.replicas.leaders.borrow_mut().remove(&key);
                         continue;
                     };
                     if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&key) {
-                        self.shard.set_replicated_end(key, leader.epoch(), leader.replicated_end());
+                        self.shard.replica_log().set_replicated_end(
+                            key,
+                            leader.epoch(),
+                            leader.replicated_end(),
+                        );
                         // Set before the tick, so that no follower joins the ISR with records that were
                         // deleted since the last one.
                         leader.set_log_start(ends.log_start);

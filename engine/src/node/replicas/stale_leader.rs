@@ -43,7 +43,7 @@ impl<R: Runtime> Core<R> {
         &self,
         position: PeekPosition,
     ) -> Result<PeekResult, FetchError> {
-        let peek = self.shard.peek(position);
+        let peek = self.shard.reader().peek(position);
         let is_ahead = match &peek {
             Ok(peek) => peek.diverging.is_some(),
             Err(FetchError::OutOfRange(bounds)) => position.from >= bounds.log_start,
@@ -55,7 +55,11 @@ impl<R: Runtime> Core<R> {
     /// Whether an offset beyond this log may be valid on another broker. A fetch that began on the leader can still be
     /// waiting when this replica has become a follower and discarded its log.
     pub(in crate::node) fn may_lack_log_end(&self, key: PartitionKey) -> bool {
-        let is_follower = self.shard.leader_epoch(key).is_some_and(|epoch| self.shard.follows(key, epoch));
+        let is_follower = self
+            .shard
+            .table()
+            .leader_epoch(key)
+            .is_some_and(|epoch| self.shard.replica_log().follows(key, epoch));
         is_follower || self.may_be_stale_leader(key)
     }
 
@@ -66,7 +70,7 @@ impl<R: Runtime> Core<R> {
         key: PartitionKey,
         epoch: LeaderEpoch,
     ) -> Result<Option<EpochEnd>, FetchError> {
-        match self.shard.epoch_end(key, epoch) {
+        match self.shard.reader().epoch_end(key, epoch) {
             Ok(None) if self.may_be_stale_leader(key) => Err(FetchError::Moved),
             end => end,
         }

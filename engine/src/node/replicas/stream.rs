@@ -166,7 +166,7 @@ impl<R: Runtime> Core<R> {
             let planned = self.replicas.leaders.borrow().get(&key).and_then(planned);
             let Some((epoch, plan, is_in_sync)) = planned else { continue };
             let closed = (sends_closed && plan.has_batches)
-                .then(|| self.shard.copyable_segment_end(key, plan.from))
+                .then(|| self.shard.copier().copyable_segment_end(key, plan.from))
                 .flatten();
             // The next ISR maintenance tick queues a skipped partition again.
             if plan.has_batches && !is_in_sync && self.is_throttled(peer.0, key)
@@ -208,9 +208,10 @@ impl<R: Runtime> Core<R> {
         let mut mode = plan.mode;
         if plan.has_batches {
             let closed = match mode {
-                ReplicateMode::ClosedSegment(end) => {
-                    Some(Box::pin(self.shard.read_range_for_replica(key, plan.from..end, capacity)).await)
-                }
+                ReplicateMode::ClosedSegment(end) => Some(
+                    Box::pin(self.shard.replica_log().read_range_for_replica(key, plan.from..end, capacity))
+                        .await,
+                ),
                 _ => None,
             };
             // Compaction may have left nothing at the end of a segment.
@@ -218,7 +219,7 @@ impl<R: Runtime> Core<R> {
                 Some(read) => read,
                 None => {
                     mode = ReplicateMode::Append;
-                    self.shard.read_including_in_flight(key, plan.from, capacity).await
+                    self.shard.replica_log().read_including_in_flight(key, plan.from, capacity).await
                 }
             };
             match read {
@@ -241,11 +242,11 @@ impl<R: Runtime> Core<R> {
                 }
             }
         }
-        let ends = self.shard.replica_offsets(key)?;
+        let ends = self.shard.replica_log().replica_offsets(key)?;
         let mut leaders = self.replicas.leaders.borrow_mut();
         let leader = leaders.get_mut(&key).filter(|leader| leader.epoch() == epoch)?;
         leader.record_sent(peer.0, &plan, next);
-        let mut tombstones = self.shard.tombstones_from(key, plan.from);
+        let mut tombstones = self.shard.replica_log().tombstones_from(key, plan.from);
         if tombstones != Tombstones::Complete
             && self.peers.protocol_to(peer) < ProtocolVersions::REPLICA_RECOVERY
         {
@@ -257,7 +258,7 @@ impl<R: Runtime> Core<R> {
             attempt: plan.attempt,
             mode,
             from: plan.from,
-            previous_epoch: self.shard.epoch_before(key, plan.from),
+            previous_epoch: self.shard.replica_log().epoch_before(key, plan.from),
             high_watermark: ends.high_watermark,
             log_start: ends.log_start,
             tombstones,
@@ -278,14 +279,18 @@ impl<R: Runtime> Core<R> {
         let now = self.monotonic();
         stream.last_progress.set(now);
         for entry in response.partitions {
-            let Some(ends) = self.shard.replica_offsets(entry.key) else { continue };
+            let Some(ends) = self.shard.replica_log().replica_offsets(entry.key) else { continue };
             if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&entry.key) {
                 self.replicas.wake(entry.key, leader, || now);
-                let common = |last, end| self.shard.common_end(entry.key, last, end);
+                let common = |last, end| self.shard.replica_log().common_end(entry.key, last, end);
                 leader.handle_response(peer.0, (entry.attempt, entry.result), common, ends.log_start, now);
                 // A follower that fell back counts at once; progress can wait for the periodic check.
                 if !matches!(entry.result, ReplicateResult::Appended(_)) {
-                    self.shard.set_replicated_end(entry.key, leader.epoch(), leader.replicated_end());
+                    self.shard.replica_log().set_replicated_end(
+                        entry.key,
+                        leader.epoch(),
+                        leader.replicated_end(),
+                    );
                 }
             }
             self.drive_replication(entry.key);

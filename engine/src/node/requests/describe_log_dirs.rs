@@ -57,7 +57,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let directory = &call.core.node.data_dir;
     // The protocol uses -1 for an unknown capacity.
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let space = call.core.shard.disk_space().await;
+    let space = call.core.shard.space().disk_space().await;
     let (total_bytes, usable_bytes) = space.map_or((-1, -1), |space| (bytes(space.total), bytes(space.free)));
     let log_dir = Cow::Borrowed(directory.as_str());
     let is_cordoned = is_cordoned(catalog.image(), call.core.node.id);
@@ -99,8 +99,12 @@ fn measure<R: Runtime>(
     positions: &[(PartitionKey, ResultPosition)],
 ) -> (Vec<(ResultPosition, u64, i64)>, bool) {
     let measure_partition = |&(key, position): &(PartitionKey, ResultPosition)| {
-        let lag = core.shard.replica_offsets(key).map_or(0, |ends| core.replicas.lag(key, ends.log_end));
-        (position, core.shard.log_bytes(key).unwrap_or(0), lag)
+        let lag = core
+            .shard
+            .replica_log()
+            .replica_offsets(key)
+            .map_or(0, |ends| core.replicas.lag(key, ends.log_end));
+        (position, core.shard.table().log_bytes(key).unwrap_or(0), lag)
     };
     (positions.iter().map(measure_partition).collect(), core.shard.is_offline())
 }

@@ -55,7 +55,7 @@ async fn describe<R: Runtime>(
                 Some("too many producers for one response; request fewer partitions".into());
         }
         Ok((key, state)) => {
-            let lookup = move |core: Rc<Core<R>>| async move { core.shard.producers(key) };
+            let lookup = move |core: Rc<Core<R>>| async move { core.shard.reader().producers(key) };
             match core.call(core.node.core_of(state), lookup).await {
                 Ok(producers) => {
                     *remaining = remaining.saturating_sub(producers.len());

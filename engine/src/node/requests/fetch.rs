@@ -252,8 +252,9 @@ async fn read<R: Runtime>(
             core.copy_budget.reserve(requested).await
         }
     };
-    let is_cold =
-        |target: &FetchTarget| target.core == core.id && !core.shard.is_in_memory(target.key, target.from);
+    let is_cold = |target: &FetchTarget| {
+        target.core == core.id && !core.shard.reader().is_in_memory(target.key, target.from)
+    };
     let mut any_cold = false;
     let mut remaining = reservation.bytes();
     let mut round = fetch_plan::plan_round(targets, first_index, remaining);

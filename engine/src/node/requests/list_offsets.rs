@@ -111,7 +111,7 @@ async fn look_up<R: Runtime>(
     time: i64,
     committed: bool,
 ) -> Result<Option<TimedOffset>, FetchError> {
-    if !core.shard.high_watermark_reached_epoch_start(key) {
+    if !core.shard.replica_log().high_watermark_reached_epoch_start(key) {
         return Err(FetchError::HighWatermarkUnknown);
     }
     let bounds = core.shard.bounds(key)?;
@@ -120,18 +120,19 @@ async fn look_up<R: Runtime>(
         LATEST if committed => at(bounds.last_stable),
         LATEST => at(bounds.high_watermark),
         EARLIEST | EARLIEST_LOCAL => {
-            let leader_epoch = core.shard.epoch_at(key, bounds.log_start).unwrap_or(bounds.leader_epoch);
+            let leader_epoch =
+                core.shard.reader().epoch_at(key, bounds.log_start).unwrap_or(bounds.leader_epoch);
             Ok(Some(TimedOffset { offset: bounds.log_start, timestamp: -1, leader_epoch }))
         }
         // There is no tiered storage, so no offset is uploaded or pending upload.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(None),
         time => {
             let found = match time {
-                MAX_TIMESTAMP => core.shard.max_timestamp(key).await?,
-                time => core.shard.offset_for_time(key, time).await?,
+                MAX_TIMESTAMP => core.shard.reader().max_timestamp(key).await?,
+                time => core.shard.reader().offset_for_time(key, time).await?,
             };
             // The search skips corrupt ranges, and a consumer that seeks to its result would miss their records.
-            for range in core.shard.corrupt_ranges(key) {
+            for range in core.shard.scrubber().corrupt_ranges(key) {
                 let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
                 if may_match && core.expects_repair(key, &range) {
                     return Err(FetchError::Repairing(range));

@@ -97,7 +97,7 @@ pub(crate) async fn serve<R: Runtime>(
         }
         _ => Admissions::default(),
     };
-    let Present { now, later_max_ms } = core.shard.present(core.runtime.now());
+    let Present { now, later_max_ms } = core.shard.clock().present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
     let context =
         ProduceContext { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };
@@ -265,11 +265,11 @@ impl<R: Runtime> ProduceContext<'_, R> {
             return;
         };
         if owner == self.core.id {
-            return self.core.shard.record_rejected_batch(key, &header);
+            return self.core.shard.appender().record_rejected_batch(key, &header);
         }
         let from = self.core.id;
         let task = move |core: &Rc<Core<R>>| {
-            core.shard.record_rejected_batch(key, &header);
+            core.shard.appender().record_rejected_batch(key, &header);
             core.mailbox.send(from, CoreMessage::Credit(REJECTION_MESSAGE_BYTES));
         };
         self.core.mailbox.until_space(owner).await;

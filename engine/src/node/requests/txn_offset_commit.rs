@@ -152,7 +152,7 @@ async fn begin_verification<R: Runtime>(
     let topic = core.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
     let Some(topic) = topic else { return Verification::ByEpoch };
     let key = PartitionKey { topic, index: partition };
-    core.call(owner, move |core| async move { core.shard.verification_of(key, producer_id) }).await
+    core.call(owner, move |core| async move { core.shard.appender().verification_of(key, producer_id) }).await
 }
 
 /// Maps a transaction verification error to a code that the producer can handle in this API version.

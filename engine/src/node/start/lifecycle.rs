@@ -59,11 +59,11 @@ pub async fn open_core<R: Runtime>(
     let (shared_setup, shared_shard, apply) = (setup.clone(), shard.clone(), args.apply);
     args.apply = Box::new(move |settings| {
         apply(settings);
-        shared_shard.set_producer_expiration(settings.producer_id_expiration_ms);
-        shared_shard.set_retention_check_interval(settings.retention_check_interval_ms);
-        shared_shard.set_space_limits(space_limits(settings, shared_setup.cores));
-        shared_shard.set_cleaner(shared_setup.cleaner(settings));
-        shared_shard.set_scrub_limits(scrub_limits(settings, shared_setup.cores));
+        shared_shard.retention().set_producer_expiration(settings.producer_id_expiration_ms);
+        shared_shard.retention().set_retention_check_interval(settings.retention_check_interval_ms);
+        shared_shard.space().set_space_limits(space_limits(settings, shared_setup.cores));
+        shared_shard.cleaner().set_cleaner(shared_setup.cleaner(settings));
+        shared_shard.scrubber().set_scrub_limits(scrub_limits(settings, shared_setup.cores));
     });
     let core = Core::new(setup, args, catalog, shard);
     core.replicas.may_have_lost_records.set(was_corrupt || report.frames_corrupt > 0);
@@ -74,7 +74,7 @@ pub async fn open_core<R: Runtime>(
 impl<R: Runtime> Core<R> {
     /// Removes the files of deleted topics that the previous run left on disk.
     pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) {
-        if let Err(error) = self.shard.remove_deleted_topics(deleted).await {
+        if let Err(error) = self.shard.recycler().remove_deleted_topics(deleted).await {
             tracing::warn!(%error, "failed to remove the files of deleted topics; retrying at the next start");
         }
     }

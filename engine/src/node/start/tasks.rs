@@ -35,10 +35,10 @@ fn on_tick<R: Runtime>(core: Rc<Core<R>>, setup: Setup) -> impl FnMut(Now) {
         if std::mem::replace(&mut durable, core.shard.durable()) != durable {
             setup.last_write.record(now.mono);
         }
-        core.shard.set_quiet(setup.last_write.is_idle(now.mono));
+        core.shard.recycler().set_quiet(setup.last_write.is_idle(now.mono));
         if core.node.directory_status.lost_reason().is_some() {
             core.shard.mark_directory_lost();
         }
-        core.shard.set_file_system_read_only(core.node.directory_status.is_read_only());
+        core.shard.health().set_file_system_read_only(core.node.directory_status.is_read_only());
     }
 }

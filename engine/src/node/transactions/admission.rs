@@ -71,14 +71,17 @@ impl<R: Runtime> Core<R> {
     ) -> Result<Appended, AppendError> {
         let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
         // Check again, because a transaction that was open at admission may have ended since.
-        let appended = match (header.and_then(|header| self.shard.verification(key, header)), verification) {
-            (None, _) => self.shard.append(now, key, batch),
-            (Some(_), Some(verification)) => self.shard.append_verified(now, key, batch, verification),
-            (Some(_), None) => {
-                let producer = header.map_or(-1, BatchHeader::producer_id);
-                Err(AppendError::Producer(ProducerError::Unverified { producer }))
-            }
-        };
+        let appended =
+            match (header.and_then(|header| self.shard.appender().verification(key, header)), verification) {
+                (None, _) => self.shard.append(now, key, batch),
+                (Some(_), Some(verification)) => {
+                    self.shard.appender().append_verified(now, key, batch, verification)
+                }
+                (Some(_), None) => {
+                    let producer = header.map_or(-1, BatchHeader::producer_id);
+                    Err(AppendError::Producer(ProducerError::Unverified { producer }))
+                }
+            };
         appended.map_err(|error| self.client_append_error(key, error))
     }
 
@@ -158,7 +161,7 @@ impl<R: Runtime> Core<R> {
 
     fn begin_txn_verifications(&self, mut writes: Vec<TransactionalWrite>) -> Vec<TransactionalWrite> {
         for write in &mut writes {
-            write.verification = self.shard.verification(write.key, &write.header);
+            write.verification = self.shard.appender().verification(write.key, &write.header);
         }
         writes
     }

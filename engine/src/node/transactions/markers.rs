@@ -142,7 +142,7 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             let result = loop {
-                match self.shard.end_transaction(self.now(), key, marker) {
+                match self.shard.appender().end_transaction(self.now(), key, marker) {
                     Err(AppendError::Backpressure) if self.monotonic() < deadline => {
                         self.shard.wait_for_capacity().await
                     }
@@ -156,7 +156,7 @@ impl<R: Runtime> Core<R> {
         }
         for (key, at) in appended {
             let is_committed = self.shard.until_durable(at.ticket).await.is_ok()
-                && self.shard.until_committed(key, at.leader_epoch, at.end).await;
+                && self.shard.replica_log().until_committed(key, at.leader_epoch, at.end).await;
             let code = if is_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
             push_result(&mut results, key, code);
         }

@@ -119,7 +119,7 @@ impl<R: Runtime> Core<R> {
         let inspect = move |core: Rc<Core<R>>| async move {
             let host = core.transactions.host(partition)?;
             let epoch = host.epoch;
-            if core.shard.follows(host.key, epoch) {
+            if core.shard.replica_log().follows(host.key, epoch) {
                 return Err(CoordinatorNotReady::Unavailable);
             }
             Ok((epoch, core.transactions.inspect(partition, inspect)?))

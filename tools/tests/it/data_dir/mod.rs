@@ -48,6 +48,7 @@ async fn open_shard(world: &World) -> Shard<SimDisk> {
     let settings = TopicSettings { segment_bytes: 1 << 20, ..TopicSettings::default() };
     let hosted: Vec<_> = (0..PARTITIONS)
         .map(|index| HostedPartition {
+            topic_name: "test".to_owned(),
             key: key(index),
             core: CoreId(0),
             leader_epoch: LeaderEpoch(0),

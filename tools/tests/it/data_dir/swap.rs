@@ -24,6 +24,7 @@ async fn open(world: &World, cleans: bool) -> Shard<SimDisk> {
         ..TopicSettings::default()
     };
     let hosted = |index| HostedPartition {
+        topic_name: "test".to_owned(),
         key: key(index),
         core: CoreId(0),
         leader_epoch: LeaderEpoch(0),
@@ -37,7 +38,7 @@ async fn open(world: &World, cleans: bool) -> Shard<SimDisk> {
         ShardSettings { journal_bytes: bytes, journal_bytes_first: bytes, ..ShardSettings::default() };
     let shard = recovered.cores.remove(0).open(journals, world.now()).await.expect("open");
     let backoff = Duration::from_millis(1);
-    shard.set_cleaner(CleanerSettings { enabled: cleans, backoff, ..CleanerSettings::default() });
+    shard.cleaner().set_cleaner(CleanerSettings { enabled: cleans, backoff, ..CleanerSettings::default() });
     world.run_shard(&shard);
     world.run_cleaner(&shard);
     world.run_clock(&shard, Duration::from_millis(5));

@@ -176,7 +176,7 @@ impl Brokers {
         key: PartitionKey,
         state: &PartitionState,
     ) -> Option<ReplicaOffsets> {
-        self.shard(broker, state)?.replica_offsets(key)
+        self.shard(broker, state)?.replica_log().replica_offsets(key)
     }
 
     /// A new connection to one of them, to whichever core.

@@ -48,7 +48,7 @@ pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
     let Some((epoch, leader)) = state.unclean_epoch.zip(state.leader) else { return 0 };
     let Some(shard) = brokers.shard(leader.0 as usize - 1, &state) else { return 0 };
     let before = LeaderEpoch(epoch.0 - 1);
-    let Ok(Some(ended)) = shard.epoch_end(key, before) else { return 0 };
+    let Ok(Some(ended)) = shard.reader().epoch_end(key, before) else { return 0 };
     let losses = &mut partition.ledger.borrow_mut().losses;
     if losses.contains_key(&epoch.0) {
         return 0;

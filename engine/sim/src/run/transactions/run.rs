@@ -77,7 +77,13 @@ impl Run {
         let mut random = Random::new(plan.world_seed ^ 0x7a);
         let partition = |n: usize| {
             let (key, settings) = (key_of(n), settings(n, &mut random));
-            let hosted = HostedPartition { key, core: CoreId(0), leader_epoch: LeaderEpoch(0), settings };
+            let hosted = HostedPartition {
+                topic_name: "test".to_owned(),
+                key,
+                core: CoreId(0),
+                leader_epoch: LeaderEpoch(0),
+                settings,
+            };
             Partition { hosted, model: Rc::default() }
         };
         Run {
@@ -202,13 +208,13 @@ impl Run {
         let batch = builder.finish();
         let header = *BatchHeader::peek(&batch).expect("a batch");
         let (shard, key) = self.shard(partition);
-        let asked = shard.verification(key, &header);
+        let asked = shard.appender().verification(key, &header);
         if asked.is_some() != (!alone && client.open.is_none()) {
             return Err(format!("a batch of {client:?} is to be verified: {asked:?}"));
         }
         let now = self.world.now();
         let append = |shard: &Shard<SimDisk>| match asked {
-            Some(asked) => shard.append_verified(now, key, &batch, asked),
+            Some(asked) => shard.appender().append_verified(now, key, &batch, asked),
             None => shard.append(now, key, &batch),
         };
         let Some(appended) = self.append(append, partition)? else { return Ok(()) };
@@ -236,7 +242,7 @@ impl Run {
         };
         let (_, key) = self.shard(partition);
         let now = self.world.now();
-        let append = |shard: &Shard<SimDisk>| shard.end_transaction(now, key, marker);
+        let append = |shard: &Shard<SimDisk>| shard.appender().end_transaction(now, key, marker);
         let Some(appended) = self.append(append, partition)? else { return Ok(()) };
         self.story.transactions += u64::from(client.open.is_some());
         let given = Given {
@@ -414,7 +420,7 @@ impl Run {
         model.borrow_mut().judge(&bounds).map_err(told)?;
         for producer in (0..PRODUCERS).map(|producer| id_of(partition, producer)) {
             let client = model.borrow().client(producer);
-            let open = shard.open_transaction(key, producer);
+            let open = shard.appender().open_transaction(key, producer);
             let is = open.map(|open| (open.producer_epoch, open.first_offset.0));
             if is != client.open.map(|first| (client.epoch, first)) {
                 return Err(told(format!("producer {producer} is {client:?}, and {open:?} is open")));

@@ -72,7 +72,7 @@ pub(super) fn replica(
 ) -> (Rc<Core<SimRuntime>>, PartitionKey) {
     let cores = &cluster.nodes[machine].as_ref().unwrap().cores;
     let key = PartitionKey { topic: cores[0].catalog().image().topic(topic).unwrap().id, index: 0 };
-    (cores.iter().find(|core| core.shard.replica_offsets(key).is_some()).unwrap().clone(), key)
+    (cores.iter().find(|core| core.shard.replica_log().replica_offsets(key).is_some()).unwrap().clone(), key)
 }
 
 pub(super) fn stop(cluster: &mut Cluster, machine: usize) {

@@ -85,7 +85,9 @@ impl OnlyCopy {
             );
             await_isr(&self.cluster, BROKERS);
             let (core, now) = (replica(&self.cluster, VICTIM, SCRATCH).0, self.disk().now());
-            self.cluster.universe.run_until(VICTIM, async move { core.shard.apply_retention(now).await });
+            self.cluster
+                .universe
+                .run_until(VICTIM, async move { core.shard.retention().apply_retention(now).await });
             shut_down(&mut self.cluster, VICTIM);
             self.cluster.start_all();
             self.cluster.universe.pass(WHOLE);

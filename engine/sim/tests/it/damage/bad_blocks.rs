@@ -155,18 +155,19 @@ fn times_are_found_around_a_bad_block() {
         break_blocks(&inner, [block]);
         let shard = open(&inner).await;
         for offset in [0, first - 1, LOG - 1, end + 3, first, end - 1] {
-            let found = shard.offset_for_time(key(), 1_000 + offset).await.expect("an answer");
+            let found = shard.reader().offset_for_time(key(), 1_000 + offset).await.expect("an answer");
             let found = found.expect("a record").offset.0;
             if (first..end).contains(&offset) {
                 assert!((end..=end + 3).contains(&found), "{found}: the next one that can be read");
             } else {
                 assert_eq!(found, offset, "{first}..{end}");
             }
-            let time = shard.time_at(key(), Offset(offset)).await.expect("an answer").expect("a record");
+            let time =
+                shard.reader().time_at(key(), Offset(offset)).await.expect("an answer").expect("a record");
             assert_eq!(time, 1_000 + found);
         }
         assert_eq!(
-            shard.max_timestamp(key()).await.expect("an answer").expect("a record").offset,
+            shard.reader().max_timestamp(key()).await.expect("an answer").expect("a record").offset,
             Offset(LOG - 1)
         );
         assert_eq!(shard.stats().corrupt_ranges, 1);

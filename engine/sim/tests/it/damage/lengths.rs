@@ -54,7 +54,8 @@ fn a_length_that_no_batch_has_does_not_take_the_memory_of_all_readers() {
                 let read = shard.read(key(), Offset(from), MIB, true).await;
                 assert!(read.is_ok_and(|f| f.bytes > 0), "{from}");
             }
-            let time = shard.offset_for_time(key(), 1_002).await.expect("an answer").expect("a record");
+            let time =
+                shard.reader().offset_for_time(key(), 1_002).await.expect("an answer").expect("a record");
             assert_eq!(time.offset, Offset(3));
             bytes[at + 9] ^= bit;
             put(&disk, &name, &bytes).await;

@@ -28,7 +28,7 @@ async fn load(world: &World, shard: &Shard<SimDisk>) -> Vec<i64> {
         }
     });
     let (mut offsets, mut log) = (Vec::new(), LogLoader::new(key()));
-    while let Some(bytes) = log.next(shard).await.expect("a partition") {
+    while let Some(bytes) = log.next(shard.reader()).await.expect("a partition") {
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             offsets.push(header.base_offset().0);

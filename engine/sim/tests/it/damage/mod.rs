@@ -147,9 +147,9 @@ fn an_index_that_lies_or_is_gone_costs_no_record() {
                 let first = fetched.slices.first().expect("a record");
                 let base = BatchHeader::peek(first).map(|h| h.base_offset());
                 assert_eq!(base, Some(Offset(from)), "{end} {kind}");
-                let timed = shard.offset_for_time(key(), 1_000 + from).await.expect("readable");
+                let timed = shard.reader().offset_for_time(key(), 1_000 + from).await.expect("readable");
                 assert_eq!(timed.map(|found| found.offset), Some(Offset(from)), "{end} {kind}");
-                let time = shard.time_at(key(), Offset(from)).await.expect("readable");
+                let time = shard.reader().time_at(key(), Offset(from)).await.expect("readable");
                 assert_eq!(time, Some(1_000 + from), "{end} {kind}");
             }
             assert_eq!(shard.stats().corrupt_ranges, 0);
@@ -187,13 +187,18 @@ fn a_time_is_never_taken_from_bytes_that_do_not_hold() {
             change(&mut bytes, &begins);
             put(&disk, &segment, &bytes).await;
             let shard = open(&inner).await;
-            let found =
-                shard.offset_for_time(key(), 1_000 + due).await.expect("an answer").expect("a record");
+            let found = shard
+                .reader()
+                .offset_for_time(key(), 1_000 + due)
+                .await
+                .expect("an answer")
+                .expect("a record");
             assert!((due + 1..=due + 6).contains(&found.offset.0), "{name}: {found:?} for {due}");
             assert_eq!(found.timestamp, 1_000 + found.offset.0, "{name}");
-            let time = shard.time_at(key(), Offset(due)).await.expect("an answer").expect("a record");
+            let time =
+                shard.reader().time_at(key(), Offset(due)).await.expect("an answer").expect("a record");
             assert!((1_001 + due..=1_006 + due).contains(&time), "{name}: {time} for {due}");
-            let newest = shard.max_timestamp(key()).await.expect("an answer").expect("a record");
+            let newest = shard.reader().max_timestamp(key()).await.expect("an answer").expect("a record");
             assert_eq!(newest.offset, Offset(RECORDS - 1), "{name}");
         });
     }
@@ -214,8 +219,8 @@ fn the_largest_time_behind_the_log_start_is_one_that_holds() {
         put(&disk, &name, &bytes).await;
         let shard = open(&inner).await;
         let wants = [engine::shard::DeleteRecords { key: key(), before: Some(Offset(damaged - 1)) }];
-        shard.delete_records(&wants).await.pop().expect("an answer").expect("deleted");
-        let found = shard.max_timestamp(key()).await.expect("an answer").expect("a record");
+        shard.retention().delete_records(&wants).await.pop().expect("an answer").expect("deleted");
+        let found = shard.reader().max_timestamp(key()).await.expect("an answer").expect("a record");
         assert_eq!(found.offset, Offset(RECORDS - 1));
         let fetched = shard.read(key(), Offset(damaged), MIB, true).await;
         assert!(matches!(fetched, Err(FetchError::Quarantined(_))));
@@ -244,8 +249,8 @@ fn the_list_outlives_a_clean_stop_and_goes_with_its_segment() {
         assert_eq!(shard.known_corruptions(), listed);
         let [KnownCorruption::Range(_, DamagedRange { end, .. })] = listed[..] else { panic!("{listed:?}") };
         let wants = [engine::shard::DeleteRecords { key: key(), before: Some(Offset(RECORDS - 1)) }];
-        shard.delete_records(&wants).await.pop().expect("an answer").expect("deleted");
-        shard.apply_retention(inner.now()).await;
+        shard.retention().delete_records(&wants).await.pop().expect("an answer").expect("deleted");
+        shard.retention().apply_retention(inner.now()).await;
         assert!(shard.bounds(key()).expect("hosted").log_start > end);
         assert_eq!(shard.known_corruptions(), []);
     });
@@ -263,9 +268,14 @@ fn a_time_is_found_behind_damage() {
         put(&disk, &name, &bytes).await;
         let shard = open(&inner).await;
         let behind = begins[begins.len() - 1].1;
-        let found = shard.offset_for_time(key(), 1_000 + behind).await.expect("an answer").expect("a record");
+        let found = shard
+            .reader()
+            .offset_for_time(key(), 1_000 + behind)
+            .await
+            .expect("an answer")
+            .expect("a record");
         assert_eq!(found.offset, Offset(behind));
-        let damaged = shard.offset_for_time(key(), 1_000 + begins[3].1).await.expect("an answer");
+        let damaged = shard.reader().offset_for_time(key(), 1_000 + begins[3].1).await.expect("an answer");
         assert!(damaged.expect("a record").offset > Offset(begins[3].1), "the next one that can be read");
     });
 }
@@ -303,14 +313,14 @@ fn the_scrub_finds_damage_before_a_reader_does_and_sees_when_it_is_put_right() {
         put(&disk, &name, &bytes).await;
         let shard = open_with(&inner, 1 << 20).await;
         run_for(&inner, &shard, 5).await;
-        let report = shard.scrub_report();
+        let report = shard.scrubber().scrub_report();
         assert_eq!((report.pass, report.corrupt_ranges, report.in_progress), (1, 1, false), "{report:?}");
         assert!(report.checked > report.total / 2 && report.ended.0 > 0, "{report:?}");
         assert_eq!(shard.known_corruptions().len(), 1);
         assert_eq!(pass(&shard, MIB).await.fenced.len(), 1);
         put(&disk, &name, &sound).await;
         run_for(&inner, &shard, 60).await;
-        assert_eq!(shard.scrub_report().pass, 2);
+        assert_eq!(shard.scrubber().scrub_report().pass, 2);
         assert_eq!(shard.known_corruptions(), []);
         assert_eq!(pass(&shard, MIB).await.fenced, []);
     });
@@ -332,7 +342,7 @@ fn a_flaw_far_into_a_segment_is_confirmed_without_reading_all_before_it_again() 
         let before = inner.counters().segment_bytes_read;
         run_for(&inner, &shard, 10).await;
         let read = inner.counters().segment_bytes_read - before;
-        let report = shard.scrub_report();
+        let report = shard.scrubber().scrub_report();
         assert_eq!((report.pass, report.in_progress, report.corrupt_ranges), (1, false, 1), "{report:?}");
         assert!(read >= report.total - 8192 && read < report.total + 400_000, "{read} of {}", report.total);
         let [KnownCorruption::Range(_, range)] = shard.known_corruptions()[..] else {
@@ -352,7 +362,7 @@ fn the_scrub_keeps_its_rate_and_goes_on_where_it_stood() {
             let shard = open_with(&inner, rate).await;
             run_for(&inner, &shard, 2).await;
             shard.close(inner.now()).await.expect("closed");
-            shard.scrub_report()
+            shard.scrubber().scrub_report()
         });
         world.kill();
         assert_eq!(report.pass, 1, "life {life}: {report:?}");

@@ -62,7 +62,7 @@ impl Copy {
         for range in ranges(shard) {
             let mut left = Some(range);
             while let Some(range) = left {
-                left = shard.repair(key(), &self.fetch(range, max_bytes)).await?;
+                left = shard.scrubber().repair(key(), &self.fetch(range, max_bytes)).await?;
             }
         }
         Ok(())
@@ -183,10 +183,10 @@ fn nothing_but_what_was_there_is_put_back() {
         for (name, piece) in
             [("rotten", &rotten[..]), ("other", &other), ("beyond", &beyond), ("cut", &sound[..last])]
         {
-            shard.repair(key(), piece).await.expect_err(name);
+            shard.scrubber().repair(key(), piece).await.expect_err(name);
         }
         let readable = DamagedRange { first: Offset(found.read[0]), end: Offset(found.read[0] + 1), ..range };
-        let refused = shard.repair(key(), &copy.fetch(readable, 1)).await;
+        let refused = shard.scrubber().repair(key(), &copy.fetch(readable, 1)).await;
         assert_eq!(
             refused,
             Err(RepairError::NotCorrupt(readable.first)),
@@ -197,12 +197,12 @@ fn nothing_but_what_was_there_is_put_back() {
 
         // A disk that does not write leaves the fence where it is.
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Write]));
-        assert!(matches!(shard.repair(key(), &sound).await, Err(RepairError::Disk(_))));
+        assert!(matches!(shard.scrubber().repair(key(), &sound).await, Err(RepairError::Disk(_))));
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
-        assert!(matches!(shard.repair(key(), &sound).await, Err(RepairError::Disk(_))));
+        assert!(matches!(shard.scrubber().repair(key(), &sound).await, Err(RepairError::Disk(_))));
         inner.faults(|f| f.eio_ppm = 0);
         assert_eq!(ranges(&shard), before);
-        assert_eq!(shard.repair(key(), &sound).await, Ok(None));
+        assert_eq!(shard.scrubber().repair(key(), &sound).await, Ok(None));
         let read = shard.read(key(), range.first, 1, true).await;
         assert!(read.is_ok_and(|fetched| fetched.bytes > 0));
     });

@@ -20,6 +20,7 @@ fn checkpoints() -> Vec<Vec<u8>> {
         let world = inner;
         let hosted: Vec<HostedPartition> = (0..3)
             .map(|index| HostedPartition {
+                topic_name: "test".to_owned(),
                 key: PartitionKey { topic: TopicId(Uuid::from_u128(7)), index },
                 core: CoreId(0),
                 leader_epoch: LeaderEpoch(0),
