@@ -3,18 +3,20 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::base::{CoreId, Signal};
+use engine::base::Signal;
 use engine::config::{BrokerSettings, Layer, Listener, Origin};
 use engine::io::DiskResult;
+use engine::metadata::Credentials;
 use engine::node::{
-    Booted, Client, ClientSecurity, CloseReason, Core, CoreArgs, CoreSizes, DirectoryStatus, FrameOutcome,
-    LastWrite, Membership, MigratingConnection, Outbox, OutboxSocket, PeerSetup, QuorumControl,
-    ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, boot, find_cluster, open_core,
+    Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreSizes, DirectoryStatus,
+    FrameOutcome, LastWrite, MigratingConnection, Outbox, OutboxSocket, PeerSetup, ReadMemoryPressure,
+    RecordBytes, RequestHandler, Service, Setup, boot_broker, open_core, start_cores,
 };
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
@@ -97,8 +99,7 @@ impl SimNode {
     /// # Errors
     /// Why it does not start, in words.
     pub async fn start(world: &World, setup: Setup) -> Result<SimNode, String> {
-        let membership = Membership::standalone(&setup);
-        SimNode::begin(world, setup, &membership).await
+        SimNode::launch(world, setup, None).await
     }
 
     /// Starts one of several brokers, on this machine of the network. When this returns, its cluster knows that it is there.
@@ -111,43 +112,32 @@ impl SimNode {
         setup: Setup,
         peers: PeerSetup,
     ) -> Result<SimNode, String> {
-        let (runtime, disk) = (SimRuntime::new(world.clone(), true), world.disk(POOL_BYTES));
-        let network = net.of(machine);
-        let found = find_cluster(&runtime, &disk, &network, &setup, &peers).await;
-        let membership = found.map_err(|e| e.to_string())?;
-        let life = membership.registration(&setup, &peers);
-        let node = SimNode::begin(world, setup, &membership).await?;
-        node.start_peers(net, machine, &peers);
-        drop(network);
-        for (core, jobs) in node.cores.iter().zip(node.jobs.borrow_mut().iter_mut()) {
-            jobs.extend(core.start_cluster(life.clone()));
-        }
-        for core in &node.cores {
-            core.until_registered(&life.session).await;
-        }
-        Ok(node)
+        SimNode::launch(world, setup, Some((net, machine, &peers))).await
     }
 
-    async fn begin(world: &World, setup: Setup, membership: &Membership) -> Result<SimNode, String> {
+    async fn launch(
+        world: &World,
+        setup: Setup,
+        cluster: Option<(&Net, usize, &PeerSetup)>,
+    ) -> Result<SimNode, String> {
         let runtime = SimRuntime::new(world.clone(), true);
         let setup = Arc::new(setup);
         let disk = world.disk(POOL_BYTES);
-        let Booted { node, image, journals, member, deleted } =
-            boot(&setup, membership, &disk, world.now()).await.map_err(|e| e.to_string())?;
-        let (mut control, mut disk) = (Some(QuorumControl::new(member)), Some(disk));
+        let boot_network = cluster.map(|(net, machine, _)| net.of(machine));
+        let peers = boot_network.as_ref().zip(cluster.map(|(.., peers)| peers));
+        let Booted { seeds, registration, member, deleted } =
+            boot_broker(&runtime, &disk, &setup, peers, pending::<()>()).await.map_err(|e| e.to_string())?;
+        let (mut member, mut disk) = (Some(member), Some(disk));
         let (mut opening, mut opened) = (Vec::new(), Vec::new());
-        for (id, journal) in (0..).map(CoreId).zip(journals) {
-            let given = CoreArgs {
+        for seed in seeds {
+            let args = CoreArgs {
                 runtime: runtime.clone(),
                 disk: disk.take().unwrap_or_else(|| world.disk(POOL_BYTES)),
-                id,
-                node: node.clone(),
-                image: image.clone(),
-                control: control.take(),
+                member: member.take(),
                 apply: Box::new(|_| {}),
             };
             let setup = setup.clone();
-            opening.push(world.start(async move { open_core(&setup, given, journal).await }));
+            opening.push(world.start(async move { open_core(&setup, args, seed).await }));
         }
         // Beside each other, and nobody is served before all of them are up.
         for core in opening {
@@ -155,7 +145,7 @@ impl SimNode {
         }
         let cores: Vec<Rc<Core<SimRuntime>>> =
             opened.into_iter().collect::<Result<_, _>>().map_err(|e| e.to_string())?;
-        let (lines, mut jobs) = (Rc::new(Lines::default()), Vec::new());
+        let lines = Rc::new(Lines::default());
         for core in &cores {
             let (own, arrivals) = (Rc::downgrade(core), lines.clone());
             core.set_migration_handler(move |moving| {
@@ -174,10 +164,16 @@ impl SimNode {
         for core in &cores {
             let checked = core.clone();
             world.check_always(move |turn| checked.check(turn));
-            jobs.push(core.start_tasks(&setup));
         }
-        let first = cores[0].clone();
-        world.spawn(async move { first.remove_deleted_topics(&deleted).await });
+        let cluster = cluster.zip(registration).map(|((net, machine, peers), registration)| ClusterArgs {
+            networks: cores.iter().map(|_| net.of(machine)).collect(),
+            peers,
+            registration,
+        });
+        drop(boot_network);
+        let started =
+            start_cores(&cores, &setup, cluster, deleted, &Credentials::default(), pending::<()>()).await;
+        let jobs = started.map_err(|e| e.to_string())?;
         Ok(SimNode { world: world.clone(), cores, jobs: RefCell::new(jobs), lines })
     }
 
@@ -234,7 +230,7 @@ impl SimNode {
 /// Carries mail from one core to another, in order.
 async fn carry(world: World, from: Rc<Core<SimRuntime>>, to: Rc<Core<SimRuntime>>) {
     loop {
-        let list = from.mailbox.outgoing(to.id).await;
+        let list = from.context.mailbox.outgoing(to.id).await;
         let took = world.random(|r| r.within(0..MAIL_US_MAX));
         world.sleep(Duration::from_micros(took)).await;
         to.deliver(from.id, list).await;
@@ -326,7 +322,7 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
             Ok(FrameOutcome::MigrateTo(home)) => {
                 out.flush();
                 out.until_empty().await;
-                let known = handler.known(&session);
+                let known = handler.identity(&session);
                 let client = Client { migrated_at: Some(core.monotonic()), identity: known, ..client };
                 handler
                     .send(home, MigratingConnection { socket: Socket(line.number), client, received: frame });

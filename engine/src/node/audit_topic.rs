@@ -6,8 +6,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::cluster::rpc_message::RpcMessage;
 use super::core::Core;
+use super::peers::rpc_message::RpcMessage;
 use super::requests::internal_topics::create_if_missing;
 use crate::base::CoreId;
 use crate::io::Runtime;
@@ -25,7 +25,7 @@ impl<R: Runtime> Core<R> {
             let (events, dropped) = self.audit.take();
             self.counters.audit_events_dropped.add(dropped);
             while !events.is_empty() && !self.send_audit(&topic, &events).await {
-                if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
+                if let Some(suppressed) = self.context.log_limiter.admit(self.monotonic()) {
                     tracing::warn!(
                         suppressed,
                         topic,

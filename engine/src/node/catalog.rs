@@ -179,7 +179,11 @@ fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<To
         }
     };
     for error in &ignored {
-        tracing::error!(topic = topic.name, %error, "ignoring a topic setting that is no longer valid; change or delete it");
+        tracing::error!(
+            topic = topic.name,
+            %error,
+            "ignoring a topic setting that is no longer valid; change or delete it"
+        );
     }
     let internal = INTERNAL_TOPICS.contains(&&*topic.name);
     TopicEntry { topic: topic.clone(), settings, internal, ignored: ignored.len() }

@@ -1,39 +1,43 @@
-//! The state of one core, and how it applies new metadata.
+//! Constructs the components of one core and connects them.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::catalog::{Catalog, TopicEntry, hosted};
-use super::control::QuorumControl;
+use super::catalog::Catalog;
+use super::connection::buffers::Buffers;
+use super::connection::client::MigratingConnection;
+use super::connection::leases::LeaseBudget;
+use super::connection::piece::RecordBytes;
+use super::context::CoreContext;
+use super::controller::state::ClusterController;
+use super::coordinators::state::{CoordinatorRuntime, TaskSpawner};
+use super::fetch::state::FetchPlanner;
+use super::follower::state::Follower;
+use super::groups::run::Groups;
+use super::limits::FETCH_SESSION_BYTES_MAX;
+use super::liveness::state::BrokerLiveness;
+use super::measure::counters::Counters;
+use super::measure::stages::StageClocks;
+use super::moves::state::PartitionMover;
+use super::peers::queues::PeerRpc;
 use super::process::Node;
-use crate::base::{Bug, CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal, planted};
-use crate::config::TopicSettings;
+use super::purgatory::state::Purgatory;
+use super::quorum::client::QuorumClient;
+use super::quorum::publisher::MetadataPublisher;
+use super::quorum::state::MetadataQuorum;
+use super::repair::state::ReplicaRepair;
+use super::replicas::state::ReplicaManager;
+use super::start::core_args::{ApplySettings, CoreArgs};
+use super::start::setup::Setup;
+use super::sync::local_lock::LocalLock;
+use super::sync::offload::OffloadLimiter;
+use super::transactions::markers::MarkerWriter;
+use super::transactions::run::Transactions;
+use crate::base::{CoreId, Instant, Now};
 use crate::fetch::{SessionCache, SessionLimits};
 use crate::io::{Disk, READERS_SHARE, Runtime};
-use crate::metadata::{Image, Partition};
-use crate::node::connection::buffers::Buffers;
-use crate::node::connection::client::MigratingConnection;
-use crate::node::connection::leases::LeaseBudget;
-use crate::node::connection::piece::RecordBytes;
-use crate::node::coordinators::host::CoordinatorHosts;
-use crate::node::limits::FETCH_SESSION_BYTES_MAX;
-use crate::node::mailbox::message::Mailbox;
-use crate::node::measure::counters::Counters;
-use crate::node::measure::stages::StageClocks;
-use crate::node::moves::state::Moves;
-use crate::node::peers::queues::Peers;
-use crate::node::purgatory::delayed::Purgatory;
-use crate::node::purgatory::fetch_signals::DelayedFetches;
-use crate::node::purgatory::produce::{Acknowledgements, UnackedProduce};
-use crate::node::reads::types::Loans;
-use crate::node::replicas::state::ReplicationState;
-use crate::node::start::core_args::{ApplySettings, CoreArgs};
-use crate::node::start::setup::Setup;
-use crate::node::turns::local_lock::LocalLock;
-use crate::node::turns::offload::OffloadLimiter;
 use crate::record::Inspector;
 use crate::security::Audit;
 use crate::shard::Shard;
@@ -49,106 +53,143 @@ pub struct Core<R: Runtime> {
     pub node: Arc<Node>,
     /// This core's partitions and journal.
     pub shard: Shard<R::Disk>,
-    /// The data directory, for files outside the shard.
-    pub(super) disk: R::Disk,
     /// Event counters for the metrics.
     pub counters: Rc<Counters>,
     /// Latency histograms for the stages of a request.
     pub clocks: Rc<StageClocks>,
+
+    /// The services that all components share. The fields above are shortcuts into it for request handlers.
+    pub context: Rc<CoreContext<R>>,
+    /// Connections and requests to other brokers.
+    pub peers: Rc<PeerRpc<R>>,
+    /// Changes the cluster metadata.
+    pub metadata: Rc<QuorumClient<R>>,
+    /// Delayed produce and fetch requests.
+    pub purgatory: Rc<Purgatory<R>>,
+    /// Replica roles and the leader side of replication.
+    pub replicas: Rc<ReplicaManager<R>>,
+    pub(super) repair: Rc<ReplicaRepair<R>>,
+    pub(super) follower: Rc<Follower<R>>,
+    /// Partition moves and replica removals.
+    pub mover: Rc<PartitionMover<R>>,
+    pub(super) fetch: Rc<FetchPlanner<R>>,
+    pub(super) group_coordinators: Rc<CoordinatorRuntime<R, group::Coordinator>>,
+    /// The consumer groups that this core coordinates.
+    pub groups: Rc<Groups<R>>,
+    pub(super) markers: Rc<MarkerWriter<R>>,
+    pub(super) txn_coordinators: Rc<CoordinatorRuntime<R, txn::TxnCoordinator>>,
+    pub(super) transactions: Rc<Transactions<R>>,
+    pub(super) control: Option<ControlPlane<R>>,
+    publisher: Rc<MetadataPublisher>,
+
     /// Buffers for client connections.
     pub buffers: Rc<Buffers<RecordBytes<R>>>,
     /// The budget for log memory that unsent responses reference.
     pub leases: Rc<LeaseBudget>,
     /// The budget for records copied into unsent responses.
     pub copy_budget: Rc<LeaseBudget>,
-    /// Outgoing messages to the other cores.
-    pub mailbox: Mailbox<Core<R>>,
-    /// Connections and message queues to and from other brokers.
-    pub peers: Peers,
-    /// Operations that wait for the high watermark of a local partition.
-    pub(crate) purgatory: RefCell<Purgatory<UnackedProduce<R>>>,
-    /// Pending acknowledgements to producers.
-    pub acks: Acknowledgements<R>,
-    /// Fetch requests that wait for data.
-    pub fetches: DelayedFetches,
-    /// Fetched records whose buffers are lent to other cores.
-    pub loans: Loans<R>,
     /// Incremental fetch sessions that were opened on this core.
     pub fetch_sessions: RefCell<SessionCache>,
-    /// Coordinators of consumer groups.
-    pub(crate) groups: CoordinatorHosts<group::Coordinator>,
-    /// Coordinators of transactions.
-    pub(crate) transactions: CoordinatorHosts<txn::TxnCoordinator>,
     /// Validates produced batches.
     pub inspector: RefCell<Inspector>,
     /// Limits how much slow work this core offloads to worker threads at a time.
     pub offload: OffloadLimiter,
     /// Serializes requests that need a lot of memory.
-    pub large_requests: LocalLock,
-    /// Replication state of this core's partitions.
-    pub replicas: ReplicationState,
-    /// Pending partition moves and replica removals.
-    pub(crate) moves: Moves,
-    /// The metadata quorum state. Only core 0 has it.
-    pub control: Option<QuorumControl<R>>,
-    catalog: RefCell<Rc<Catalog>>,
-    apply_settings: ApplySettings,
+    pub large_requests: Rc<LocalLock>,
+    /// The audit log of changes and denied operations.
+    pub(super) audit: Rc<Audit>,
+    pub(super) apply_settings: ApplySettings,
     /// Starts serving a connection that migrated from another core.
     migration_handler: OnceCell<Box<dyn Fn(MigratingConnection<R>)>>,
-    stopping: Cell<bool>,
-    /// Notified after this core has applied a newer metadata image.
-    pub(super) metadata_applied: Signal,
-    /// Limits log lines that can repeat without bound.
-    pub log_limiter: LogRateLimiter,
-    /// The audit log of changes and denied operations.
-    pub(crate) audit: Rc<Audit>,
+}
+
+/// The components that only core 0 has.
+pub(super) struct ControlPlane<R: Runtime> {
+    pub(super) quorum: Rc<MetadataQuorum<R>>,
+    pub(super) liveness: Rc<BrokerLiveness<R>>,
+    controller: Rc<ClusterController<R>>,
 }
 
 impl<R: Runtime> Core<R> {
     /// Creates a core from an open shard that already hosts its partitions of `catalog`.
-    pub(crate) fn new(
+    ///
+    /// Each component receives only components that were created before it, so their calls cannot form a cycle.
+    pub(super) fn new(
         setup: &Setup,
         args: CoreArgs<R>,
+        (id, node): (CoreId, Arc<Node>),
         catalog: Catalog,
         shard: Shard<R::Disk>,
     ) -> Rc<Core<R>> {
-        let CoreArgs { runtime, disk, id, node, image: _, control, apply } = args;
+        let CoreArgs { runtime, disk, member, apply } = args;
         let (sizes, tight) = (&setup.sizes, &setup.tight_cores);
         apply(catalog.broker());
-        Rc::new(Core {
+        let leases = LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone());
+        let copy_budget = LeaseBudget::new(sizes.copy_bytes, tight.clone());
+        let large_requests = Rc::default();
+
+        let context = CoreContext::new(runtime.clone(), id, node.clone(), shard.clone(), catalog);
+        let peers = PeerRpc::new(&context);
+        let publisher = context.register(MetadataPublisher::default());
+        let quorum = member.map(|member| MetadataQuorum::new(&context, &disk, &peers, &publisher, member));
+        let metadata = QuorumClient::new(&context, quorum.clone());
+        let purgatory = Purgatory::new(&context, &shard);
+        let replicas = ReplicaManager::new(&context, &shard, &peers, &metadata, &purgatory);
+        let repair = ReplicaRepair::new(&context, &shard, &peers, &metadata, &large_requests);
+        let follower = Follower::new(&context, &shard, &peers, &replicas, &repair);
+        let mover = PartitionMover::new(&context, &shard, &metadata, &replicas);
+        let fetch =
+            FetchPlanner::new(&context, &shard, &purgatory, &replicas, &repair, &leases, &copy_budget);
+        let no_tasks: TaskSpawner<group::Coordinator> = Rc::new(|_, task| match task {});
+        let group_coordinators = CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &no_tasks);
+        let groups = Groups::new(&context, &shard, &group_coordinators);
+        let markers = MarkerWriter::new(&context, &shard, &peers, &groups);
+        let txn_coordinators =
+            CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &markers.spawner());
+        let transactions =
+            Transactions::new(&context, &shard, &peers, &metadata, &replicas, &txn_coordinators);
+        let control = quorum.map(|quorum| {
+            let liveness = BrokerLiveness::new(&context, &disk, &peers, &quorum, &replicas);
+            let controller = ClusterController::new(&context, &peers, &quorum, &replicas, &liveness);
+            ControlPlane { quorum, liveness, controller }
+        });
+
+        let core = context.register(Core {
             runtime,
             id,
             shard,
-            counters: Rc::default(),
-            clocks: Rc::default(),
+            counters: context.counters.clone(),
+            clocks: context.clocks.clone(),
+            context: context.clone(),
+            peers,
+            metadata,
+            purgatory,
+            replicas,
+            repair,
+            follower,
+            mover,
+            fetch,
+            group_coordinators,
+            groups,
+            markers,
+            txn_coordinators,
+            transactions,
+            control,
+            publisher,
             buffers: Rc::new(Buffers::new(sizes.receive_bytes).with_huge_limit(sizes.requests_bytes_max)),
-            leases: LeaseBudget::new(disk.pool_size() / READERS_SHARE, tight.clone()),
-            disk,
-            copy_budget: LeaseBudget::new(sizes.copy_bytes, tight.clone()),
-            mailbox: Mailbox::new(id, node.cores),
-            peers: Peers::default(),
-            purgatory: RefCell::default(),
-            acks: Acknowledgements::default(),
-            fetches: DelayedFetches::default(),
-            loans: Loans::default(),
+            leases,
+            copy_budget,
             fetch_sessions: RefCell::new(SessionCache::new(session_limits(&node, id))),
-            groups: CoordinatorHosts::default(),
-            transactions: CoordinatorHosts::default(),
             inspector: RefCell::default(),
             offload: OffloadLimiter::default(),
-            large_requests: LocalLock::default(),
-            replicas: ReplicationState::default(),
-            moves: Moves::default(),
-            control,
-            catalog: RefCell::new(Rc::new(catalog)),
+            large_requests,
+            audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             apply_settings: apply,
             migration_handler: OnceCell::new(),
-            stopping: Cell::new(false),
-            metadata_applied: Signal::new(),
-            log_limiter: LogRateLimiter::default(),
-            audit: Rc::new(Audit::new(node.id, node.settings.security.audit_topic.as_deref())),
             node,
-        })
+        });
+        core.publisher.subscribe(Rc::downgrade(&core));
+        core
     }
 
     /// Sets the handler for client connections that migrate from other cores.
@@ -173,145 +214,82 @@ impl<R: Runtime> Core<R> {
     /// Panics if an invariant is violated.
     pub fn check(&self, turn: usize) {
         self.shard.check(turn);
-        self.purgatory.borrow().check();
-    }
-
-    /// The monotonic clock.
-    #[must_use]
-    pub fn monotonic(&self) -> Instant {
-        self.runtime.monotonic()
-    }
-
-    /// Starts timing a synchronous unit of work. Do not await anything before calling [`Core::end_work`].
-    #[must_use]
-    pub fn begin_work(&self) -> R::Work {
-        self.runtime.begin_work()
-    }
-
-    /// Ends a unit of work, and yields to other tasks if the time slice is used up.
-    pub async fn end_work(&self, work: R::Work) {
-        self.runtime.end_work(work).await;
-    }
-
-    /// Waits for `event`, but not longer than `limit`.
-    pub async fn wait_at_most(&self, limit: Duration, event: impl Future<Output = ()>) {
-        self.runtime.limited(limit, event).await;
-    }
-
-    /// The monotonic and wall-clock time. If the system clock was never set, the wall-clock time is derived from stored
-    /// timestamps.
-    #[must_use]
-    pub fn now(&self) -> Now {
-        self.shard.clock().present(self.runtime.now()).now
-    }
-
-    /// The latest cluster metadata that this core has applied.
-    #[must_use]
-    pub fn catalog(&self) -> Rc<Catalog> {
-        self.catalog.borrow().clone()
-    }
-
-    /// Whether the broker is shutting down, so that delayed requests must complete immediately.
-    #[must_use]
-    pub fn is_stopping(&self) -> bool {
-        self.stopping.get()
+        self.peers.check();
+        self.purgatory.check();
+        self.replicas.check();
+        self.follower.check();
+        self.mover.check();
+        self.fetch.check();
+        self.group_coordinators.check(turn);
+        self.txn_coordinators.check(turn);
+        if let Some(control) = &self.control {
+            control.quorum.check();
+            control.liveness.check();
+            control.controller.check();
+        }
     }
 
     /// Begins the shutdown: wakes all delayed fetches and stops the coordinators.
     pub fn stop_waiting(&self) {
-        self.stopping.set(true);
-        self.fetches.wake_all();
-        self.groups.stop_all();
-        self.transactions.stop_all();
+        self.context.begin_shutdown();
+        self.purgatory.wake_all_fetches();
+        self.group_coordinators.stop_all();
+        self.txn_coordinators.stop_all();
     }
 
-    /// Applies a newer metadata image. It creates new local partitions, updates settings and roles, drops partitions
-    /// that moved to another core, and removes deleted ones. Their disk space is reclaimed in the background.
-    pub fn apply_image(self: &Rc<Self>, image: Image) {
-        let old = self.catalog();
-        if image.position() <= old.image().position() && old.image().cluster().is_some() {
-            return;
-        }
-        let sessions_changed = !old.image().sessions().eq(image.sessions());
-        let new = Rc::new(old.with_image(image, &self.node));
-        if new.broker() != old.broker() {
-            (self.apply_settings)(new.broker());
-        }
-        for entry in old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
-            self.delete_topic_offsets(&entry.topic.name);
-            entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
-            for key in self.own_partitions(entry) {
-                let (core, topic) = (self.clone(), entry.topic.name.clone());
-                self.runtime.spawn(async move {
-                    if let Err(error) = core.shard.delete(key).await {
-                        tracing::error!(topic, %key, %error, "failed to remove the files of a deleted partition");
-                    }
-                });
-            }
-        }
-        for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {
-            match old.topic_by_id(entry.topic.id) {
-                None => self.own_partitions(entry).for_each(|key| self.host_partition(entry, key)),
-                Some(before) if Rc::ptr_eq(before, entry) && !sessions_changed => continue,
-                Some(before) if Rc::ptr_eq(before, entry) => {}
-                Some(before) => {
-                    let old_partition_count = before.topic.partitions.len() as i32;
-                    let owns = |entry: &TopicEntry, key: PartitionKey| {
-                        self.node.core_of(&entry.topic.partitions[key.index as usize]) == self.id
-                    };
-                    let holds = |entry: &TopicEntry, key: PartitionKey| {
-                        // A quorum recovery can undo the creation of partitions.
-                        entry
-                            .topic
-                            .partitions
-                            .get(key.index as usize)
-                            .is_some_and(|state| self.node.has_replica(state))
-                    };
-                    let removed = self.own_partitions(before).filter(|&key| !holds(entry, key));
-                    removed.for_each(|key| self.start_replica_removal(key));
-                    let moved = |key: &PartitionKey| holds(entry, *key) && !owns(entry, *key);
-                    for key in self.own_partitions(before).filter(moved) {
-                        // The planted bug spares core 0, whose metadata changes would otherwise never finish.
-                        if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
-                            return;
-                        }
-                        if !self.shard.host().complete_move_out(key) {
-                            // The move was committed, but the task that proposed it never learned the outcome.
-                            let partition = &entry.topic.partitions[key.index as usize];
-                            self.move_partition(key, self.node.core_of(partition));
-                        }
-                    }
-                    for key in self.own_partitions(entry) {
-                        if key.index >= old_partition_count || !holds(before, key) {
-                            self.host_partition(entry, key);
-                        } else if before.settings != entry.settings || !owns(before, key) {
-                            self.shard.update(key, TopicSettings::clone(&entry.settings));
-                        }
-                    }
-                }
-            }
-            self.own_partitions(entry).for_each(|key| self.apply_replica_role(new.image(), entry, key));
-        }
-        self.update_partition_counts(&old, &new);
-        self.catalog.replace(new);
-        self.reconcile_coordinators();
-        self.metadata_applied.notify();
+    fn control(&self) -> &ControlPlane<R> {
+        self.control.as_ref().expect("the control plane is accessed only on core 0")
     }
 
-    /// Creates a local replica. If an earlier replica of the partition is still being removed, the removal task creates
-    /// the new one when it has finished.
-    pub(super) fn host_partition(&self, entry: &TopicEntry, key: PartitionKey) {
-        if !self.is_being_removed(key) {
-            self.shard.create(hosted(&self.node, entry, key));
-        }
+    pub(super) fn quorum(&self) -> &Rc<MetadataQuorum<R>> {
+        &self.control().quorum
     }
 
-    pub(super) fn own_partitions<'a>(
-        &'a self,
-        entry: &'a TopicEntry,
-    ) -> impl Iterator<Item = PartitionKey> + 'a {
-        let is_local = |p: &Partition| self.node.has_replica(p) && self.node.core_of(p) == self.id;
-        entry.topic.keyed().filter(move |(_, p)| is_local(p)).map(|(key, _)| key)
+    pub(super) fn liveness(&self) -> &Rc<BrokerLiveness<R>> {
+        &self.control().liveness
+    }
+
+    pub(super) fn controller(&self) -> &Rc<ClusterController<R>> {
+        &self.control().controller
+    }
+
+    /// See [`CoreContext::monotonic`].
+    #[must_use]
+    pub fn monotonic(&self) -> Instant {
+        self.context.monotonic()
+    }
+
+    /// See [`CoreContext::now`].
+    #[must_use]
+    pub fn now(&self) -> Now {
+        self.context.now()
+    }
+
+    /// See [`CoreContext::catalog`].
+    #[must_use]
+    pub fn catalog(&self) -> Rc<Catalog> {
+        self.context.catalog()
+    }
+
+    /// See [`CoreContext::begin_work`].
+    #[must_use]
+    pub fn begin_work(&self) -> R::Work {
+        self.context.begin_work()
+    }
+
+    /// See [`CoreContext::end_work`].
+    pub async fn end_work(&self, work: R::Work) {
+        self.context.end_work(work).await;
+    }
+
+    /// Runs part of a request handler on core `to` and returns its result.
+    pub fn call<T, F, W>(self: &Rc<Self>, to: CoreId, work: W) -> impl Future<Output = T>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + 'static,
+        W: FnOnce(Rc<Self>) -> F + Send + 'static,
+    {
+        self.context.call(self, to, work)
     }
 }
 

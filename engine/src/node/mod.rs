@@ -4,88 +4,133 @@
 //! reaches tasks, clocks and threads through [`crate::io::Runtime`], files through [`crate::io::Disk`], and each client
 //! through its [`Outbox`].
 //!
+//! # Components
+//!
+//! `Core` constructs the components in this order. Each keeps its state private to its folder and calls only components
+//! in earlier rows. Those marked * exist only on core 0.
+//!
+//! | module | component | responsibility |
+//! |---|---|---|
+//! | `context` | `CoreContext` | clocks, applied metadata, counters and cross-core calls |
+//! | `peers` | `PeerRpc` | inter-broker connections, messages and request correlation |
+//! | `quorum` | `MetadataQuorum`*, `QuorumClient` | Raft voter or observer; metadata changes |
+//! | `purgatory` | `Purgatory` | delayed produce and fetch requests |
+//! | `replicas` | `ReplicaManager` | replica roles, leader appends, replication streams and the ISR |
+//! | `repair` | `ReplicaRepair` | repairing and rebuilding replicas |
+//! | `follower` | `Follower` | appending batches from leaders |
+//! | `moves` | `PartitionMover` | moves between cores; removal of reassigned replicas |
+//! | `fetch` | `FetchPlanner` | the byte budget and the reads of a fetch |
+//! | `coordinators` | `CoordinatorRuntime` | coordinator state machines on internal topic partitions |
+//! | `groups` | `Groups` | consumer groups |
+//! | `transactions` | `MarkerWriter`, `Transactions` | transaction markers, routing and verification |
+//! | `liveness` | `BrokerLiveness`* | registration, fencing and disk health |
+//! | `controller` | `ClusterController`* | leader elections, reassignments and the voter set |
+//!
+//! The transactions' `CoordinatorRuntime` is created after the `MarkerWriter` that it calls. Two traits carry events up
+//! to `Core`: `MetadataListener` for committed metadata, and `DirectConnectionHandler` for metadata copies.
+//!
+//! # Other modules
+//!
 //! | module | responsibility |
 //! |---|---|
-//! | `start` | startup, background tasks and shutdown |
-//! | `requests` | one file per API key: decode, route, await, encode |
-//! | `purgatory` | delayed produce and fetch requests |
-//! | `reads` | reading records for fetches |
-//! | `coordinators` | hosting coordinator state machines on internal topic partitions |
-//! | `groups`, `transactions` | the group and transaction coordinators |
-//! | `clients` | authentication and quota state shared by all cores |
-//! | `audit_topic` | writing audit events to a topic |
-//! | `control`, `changes`, `requested_change` | deciding, committing and applying metadata changes |
-//! | `core`, `process` | per-core state and broker-wide state |
-//! | `cluster` | bootstrap, the metadata quorum, broker liveness and leader elections |
-//! | `moves` | moving partitions between cores and brokers |
+//! | `core`, `start`, `bootstrap` | construction, startup and shutdown; finding the cluster |
+//! | `requests`, `errors` | one handler per API key; Kafka error codes |
+//! | `dispatch` | routing messages from other cores and brokers to components |
+//! | `commits`, `apply_image` | notifying components of journal commits and new metadata |
+//! | `quarantine` | returning a quarantined replica and its coordinator to service |
+//! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
+//! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
-//! | `replicas` | replication between leaders and followers |
-//! | `mailbox` | cross-core messages |
-//! | `peers` | inter-broker connections |
-//! | `connection` | response ordering and memory of client connections |
-//! | `sessions` | fetch sessions (KIP-227) |
-//! | `turns`, `limits` | scheduling primitives and fixed limits |
+//! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
+//! | `sync`, `limits` | locks and queues; fixed limits |
 //! | `measure`, `topic_logs`, `directory_status` | data for the metrics and admin pages |
 //!
-//! Invariants:
+//! # A replicated produce
+//!
+//! 1. `requests/produce` validates the batch, and `ReplicaManager::append_produced` appends it to the shard.
+//! 2. `ReplicaManager::acknowledge` delays the response in the `Purgatory`.
+//! 3. While the journal writes the batch, `ReplicaManager::drive_replication` streams it out through `PeerRpc`.
+//! 4. On each follower, `dispatch` passes it to `Follower::handle_replicate_request`, which appends it.
+//! 5. After the follower's journal commit, `commits` calls `Follower::send_durable_responses`.
+//! 6. `ReplicaManager::handle_replicate_response` raises the high watermark once the whole ISR has the batch.
+//! 7. `commits` calls `Purgatory::complete_ready_produces`, which responds to the producer.
+//!
+//! # Invariants
+//!
 //! - Only a core's own thread accesses its state.
 //! - Messages from one core to another are handled in the order sent, and appends keep their relative order.
 //! - A lent buffer stays alive until the borrowing core releases it.
 //! - An acknowledgement is sent only once its durability guarantee holds. See `purgatory`.
 
+mod apply_image;
 mod audit_topic;
+mod bootstrap;
 mod catalog;
-mod changes;
 mod clients;
-mod cluster;
+mod commits;
 mod connection;
-mod control;
+mod context;
+mod controller;
 mod coordinators;
 mod core;
 mod directory_status;
+mod dispatch;
+mod errors;
+mod fetch;
+mod follower;
 mod groups;
+mod last_write;
 pub mod limits;
+mod liveness;
 mod mailbox;
 mod measure;
 mod moves;
 mod peers;
 mod process;
 mod purgatory;
-mod reads;
+mod quarantine;
+mod quorum;
+mod repair;
 mod replicas;
-mod requested_change;
 mod requests;
 mod sessions;
 mod start;
+mod sync;
 mod topic_logs;
 mod transactions;
-mod turns;
 mod view;
 
+pub use bootstrap::membership::MembershipError;
 pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
 pub use clients::ClientSecurity;
-pub use cluster::bootstrap::{Membership, MembershipError, find_cluster};
-pub use cluster::rpc_message::RpcMessage;
 pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceiveWaiter};
 pub use connection::client::{Client, ClientIdentity, FrameOutcome, MigratingConnection, Service};
 pub use connection::leases::{LeaseBudget, LeaseGuard, ReadMemoryPressure, ResponseLeases};
 pub use connection::outbox::{Outbox, OutboxSocket, ResponseSlot};
 pub use connection::piece::RecordBytes;
 pub use connection::reply::Reply;
-pub use control::{ControlError, QuorumControl};
+pub use context::CoreContext;
 pub use core::Core;
 pub use directory_status::DirectoryStatus;
 pub use groups::lag::{CommitLag, GroupLag, LagTimestampCache};
+pub use groups::run::Groups;
+pub use last_write::LastWrite;
 pub use mailbox::message::CoreMessage;
 pub use measure::counters::{CloseReason, Counter, Counters};
 pub use measure::stages::{Histograms, ResponseTiming, Stage, StageClocks};
-pub use peers::queues::{PeerMessage, PeerSetup, Peers};
+pub use moves::state::PartitionMover;
+pub use peers::queues::{PeerMessage, PeerRpc, PeerSetup};
+pub use peers::rpc_message::RpcMessage;
 pub use process::{CoreDirect, Node};
+pub use purgatory::state::Purgatory;
+pub use quorum::client::QuorumClient;
+pub use quorum::error::ControlError;
 pub use replicas::counts::PartitionCounts;
+pub use replicas::state::ReplicaManager;
 pub use requests::handler::RequestHandler;
-pub use start::boot::{BootError, Booted, boot};
-pub use start::core_args::CoreArgs;
+pub use start::boot::{BootError, Booted};
+pub use start::core_args::{CoreArgs, CoreSeed};
 pub use start::lifecycle::{CoreError, open_core};
+pub use start::sequence::{ClusterArgs, StartupError, boot_broker, start_cores};
 pub use start::setup::{CoreSizes, Setup, space_limits};
 pub use topic_logs::TopicLogs;
-pub use turns::last_write::LastWrite;

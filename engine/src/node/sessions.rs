@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use super::core::Core;
+use super::mailbox::message::{CoreMessage, core_task};
 use crate::base::CoreId;
 use crate::io::Runtime;
-use crate::node::mailbox::message::CoreMessage;
 
 /// The random bits in a session id. This leaves space to add the core index and stay below 2^31.
 const ID_BITS: u32 = 30;
@@ -26,7 +26,10 @@ impl<R: Runtime> Core<R> {
         if owner == self.id {
             self.fetch_sessions.borrow_mut().close(id);
         } else {
-            self.mailbox.send(owner, CoreMessage::Run(Box::new(move |core| core.close_fetch_session(id))));
+            self.context.mailbox.send(
+                owner,
+                CoreMessage::Run(core_task(move |core: &Rc<Core<R>>| core.close_fetch_session(id))),
+            );
         }
     }
 }

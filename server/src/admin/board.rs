@@ -100,24 +100,24 @@ impl Board {
         report.busy_nanos = thread_cpu_nanos();
         report.counters.clear();
         report.counters.extend(core.counters.all());
-        let suppressed = core.log_limiter.suppressed_total();
+        let suppressed = core.context.log_limiter.suppressed_total();
         report.counters.push(("log_lines_suppressed", "Log lines dropped by rate limiting.", suppressed));
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();
         report.lease_bytes = core.leases.held() + core.copy_budget.held();
         report.disk_ops = store::ops_in_flight();
-        report.commit_waiters = core.waiting_for_commit();
-        report.mails_waiting = core.mailbox.queued();
+        report.commit_waiters = core.purgatory.waiting_for_commit();
+        report.mails_waiting = core.context.mailbox.queued();
         report.shard = core.shard.stats();
         let known = core.catalog().image().position();
         if report.metadata != known {
-            (report.partitions, report.metadata) = (core.partition_counts(), known);
+            (report.partitions, report.metadata) = (core.replicas.partition_counts(), known);
             if core.id.0 == 0 {
                 report.name_topics(core);
             }
         }
-        report.leads_quorum = core.leads_quorum();
+        report.leads_quorum = core.metadata.leads_quorum();
         report.clock = core.shard.clock().clock_report(clock::now());
         report.scrub = core.shard.scrubber().scrub_report();
         let damaged = report.shard.corrupt_ranges + report.shard.partitions_quarantined > 0;

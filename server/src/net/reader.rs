@@ -114,7 +114,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
     conn.out.set_arrived(clock::monotonic());
     let marks = &conn.marks;
     loop {
-        let is_stranger = service.is_stranger(&session);
+        let is_stranger = service.is_unauthenticated(&session);
         marks.stranger_since.set(marks.stranger_since.get().filter(|_| is_stranger));
         let need =
             match next_frame(inbox.bytes(), conn, if is_stranger { STRANGERS_BYTES } else { FRAME_BYTES })? {
@@ -141,7 +141,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
                         if conn.is_closed() || conn.net.is_draining() {
                             return Ok(None);
                         }
-                        let (moved, known) = (Some(clock::monotonic()), service.known(&session));
+                        let (moved, known) = (Some(clock::monotonic()), service.identity(&session));
                         let client = Client { migrated_at: moved, identity: known, ..conn.client.clone() };
                         let received = inbox.bytes();
                         if received.len() <= CARRIED_BYTES_MAX
@@ -160,7 +160,8 @@ async fn read_frames<S: Service<CoreRuntime>>(
                 }
                 Frame::TooLarge(len) => {
                     let start = &inbox.bytes()[LENGTH_BYTES..LENGTH_BYTES + START_BYTES.min(len)];
-                    let refusal = service.refusal(start, len, &conn.out).ok_or(CloseReason::BadFrame)?;
+                    let refusal =
+                        service.oversized_response(start, len, &conn.out).ok_or(CloseReason::BadFrame)?;
                     conn.net.counters.frames_bad.add(1);
                     if !discard(conn, &mut inbox, LENGTH_BYTES + len).await? {
                         return Ok(None);

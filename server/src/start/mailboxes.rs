@@ -13,7 +13,7 @@ use crate::runtime::Core;
 /// Lists of mail that lie between two cores at most.
 const LISTS_MAX: usize = 64;
 
-type Mail = Vec<engine::node::CoreMessage<Core>>;
+type Mail = Vec<engine::node::CoreMessage>;
 
 /// One core's ends of the channels to and from every other.
 pub(super) struct Mailboxes {
@@ -49,7 +49,7 @@ impl Mailboxes {
 
 async fn send_to(core: Rc<Core>, to: CoreId, mut sender: Sender<Mail>) {
     loop {
-        let list = core.mailbox.outgoing(to).await;
+        let list = core.context.mailbox.outgoing(to).await;
         core.counters.mails_sent.add(1);
         let has_room = poll_fn(|cx| sender.poll_ready(cx)).await.is_ok();
         if !has_room || sender.start_send(list).is_err() {

@@ -349,12 +349,9 @@ fn start_cores(
         let Some(booted) = next(&booted, stop) else {
             return Err(next(&reports, stop).and_then(Result::err).unwrap_or_else(StartError::silent));
         };
-        for (part, journal) in parts.by_ref().zip(booted.journals) {
-            let (id, node, image) = (usize::from(part.id.0), booted.node.clone(), booted.image.clone());
-            let life = booted.life.clone();
-            cores.push(launch(shared, id, cpus[id], move || {
-                serve::further(part, node, image, journal, life)
-            })?);
+        for (part, seed) in parts.by_ref().zip(booted.seeds) {
+            let (id, registration) = (usize::from(part.id.0), booted.registration.clone());
+            cores.push(launch(shared, id, cpus[id], move || serve::further(part, seed, registration))?);
         }
         let every_core = || {
             (0..shared.setup.cores)

@@ -6,16 +6,16 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use engine::base::CoreId;
+use engine::base::{CoreId, TopicId};
 use engine::config::BrokerSettings;
 use engine::controller::BrokerRegistration;
 use engine::io::{DiskError, DiskFault};
-use engine::metadata::Image;
 use engine::node::{
-    BootError, Booted, CoreArgs, CoreError, LagTimestampCache, Membership, Node, PeerSetup, QuorumControl,
-    Setup, boot, find_cluster, open_core,
+    BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LagTimestampCache, PeerSetup, Setup,
+    StartupError, boot_broker, open_core, start_cores,
 };
-use engine::shard::{CoreJournal, RecoveryError};
+use engine::quorum::QuorumMember;
+use engine::shard::RecoveryError;
 use futures_util::future::{Either, select};
 use store::runtime::{Task, sleep, spawn};
 use store::{DiskSettings, RingDisk};
@@ -71,11 +71,9 @@ pub(super) struct CoreParts {
 
 /// What core 0 gives the others.
 pub(super) struct ForOthers {
-    pub(super) node: Arc<Node>,
-    pub(super) image: Image,
-    pub(super) journals: Vec<CoreJournal>,
-    /// In a cluster of several brokers, the life that begins.
-    pub(super) life: Option<BrokerRegistration>,
+    pub(super) seeds: Vec<CoreSeed>,
+    /// This broker's registration, unless it runs standalone.
+    pub(super) registration: Option<BrokerRegistration>,
 }
 
 /// Core 0: boots, gives the others what they need, and serves.
@@ -91,29 +89,14 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
             .map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone()))
             .transpose();
         let network = network.map_err(|e| cannot_listen(parts.id, e))?;
-        let membership = match (&network, &shared.peers) {
-            (Some(network), Some(peers)) => {
-                let found = find_cluster(&CoreRuntime, &disk, network, &shared.setup, peers);
-                unless_stopped(&shared, found).await?.map_err(|e| StartError::precondition(e.to_string()))?
-            }
-            _ => Membership::standalone(&shared.setup),
-        };
-        let life = shared.peers.as_ref().map(|peers| membership.registration(&shared.setup, peers));
-        let booted = boot(&shared.setup, &membership, &disk, clock::now()).await;
-        let Booted { node, image, journals, member, deleted } = booted.map_err(|error| match error {
-            BootError::Recovery(refused) => unrecovered(&parts.shared, refused),
-            error => StartError::failed(error.to_string()),
-        })?;
-        let mut journals = journals.into_iter();
-        let own = journals.next().expect("a broker has at least one core");
-        let (journals, told) = (journals.collect(), life.clone());
-        let _ = others.send(ForOthers { node: node.clone(), image: image.clone(), journals, life: told });
-        let begun =
-            Begun { node, image, journal: own, life, control: Some(QuorumControl::new(member)), network };
-        let serving = up(parts, disk, begun).await?;
-        let core = serving.core.clone();
-        spawn(async move { core.remove_deleted_topics(&deleted).await }).detach();
-        Ok(serving)
+        let (cluster, stopped) =
+            (network.as_ref().zip(shared.peers.as_ref()), shared.stages.reached(Stage::Leave));
+        let booted = boot_broker(&CoreRuntime, &disk, &shared.setup, cluster, stopped).await;
+        let Booted { mut seeds, registration, member, deleted } =
+            booted.map_err(|error| startup_error(&shared, error))?;
+        let seed = seeds.remove(0);
+        let _ = others.send(ForOthers { seeds, registration: registration.clone() });
+        up(parts, disk, CoreStart { seed, registration, member: Some(member), deleted, network }).await
     };
     ended(result.await, &report).await
 }
@@ -121,15 +104,14 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
 /// Any other core.
 pub(super) async fn further(
     parts: CoreParts,
-    node: Arc<Node>,
-    image: Image,
-    journal: CoreJournal,
-    life: Option<BrokerRegistration>,
+    seed: CoreSeed,
+    registration: Option<BrokerRegistration>,
 ) -> Result<(), String> {
     let report = parts.report.clone();
     let result = async {
         let disk = open_disk(&parts.shared).await?;
-        up(parts, disk, Begun { node, image, journal, life, control: None, network: None }).await
+        up(parts, disk, CoreStart { seed, registration, member: None, deleted: Vec::new(), network: None })
+            .await
     };
     ended(result.await, &report).await
 }
@@ -151,11 +133,11 @@ async fn ended(
     }
 }
 
-/// What comes of something that waits for other brokers, unless the broker is told to stop.
-async fn unless_stopped<T>(shared: &Shared, waits: impl Future<Output = T>) -> Result<T, StartError> {
-    match select(pin!(waits), pin!(shared.stages.reached(Stage::Leave))).await {
-        Either::Left((value, _)) => Ok(value),
-        Either::Right(_) => Err(StartError::failed("the broker was stopped during startup")),
+fn startup_error(shared: &Shared, error: StartupError) -> StartError {
+    match error {
+        StartupError::Cluster(error) => StartError::precondition(error.to_string()),
+        StartupError::Boot(BootError::Recovery(refused)) => unrecovered(shared, refused),
+        error => StartError::failed(error.to_string()),
     }
 }
 
@@ -210,25 +192,24 @@ struct Serving {
 }
 
 /// What a core begins with, once core 0 has booted.
-struct Begun {
-    node: Arc<Node>,
-    image: Image,
-    journal: CoreJournal,
-    life: Option<BrokerRegistration>,
-    control: Option<QuorumControl<CoreRuntime>>,
+struct CoreStart {
+    seed: CoreSeed,
+    registration: Option<BrokerRegistration>,
+    member: Option<QuorumMember<RingDisk>>,
+    deleted: Vec<TopicId>,
     /// Core 0 has opened it already.
     network: Option<PeerNetwork>,
 }
 
-async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, StartError> {
+async fn up(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Serving, StartError> {
     let shared = parts.shared;
-    let Begun { node, image, journal, life, control, network } = begun;
+    let CoreStart { seed, registration, member, deleted, network } = start;
     let (admission, descriptors) = (shared.admission.clone(), shared.descriptors);
     let apply = Box::new(move |settings: &BrokerSettings| {
         admission.limit(connection_limits(settings, descriptors));
     });
-    let given = CoreArgs { runtime: CoreRuntime, disk, id: parts.id, node, image, control, apply };
-    let core = open_core(&shared.setup, given, journal).await.map_err(|error| match error {
+    let args = CoreArgs { runtime: CoreRuntime, disk, member, apply };
+    let core = open_core(&shared.setup, args, seed).await.map_err(|error| match error {
         CoreError::Recovery(refused) => unrecovered(&shared, refused),
         CoreError::Journal { error: ref of_disk, .. } => {
             full(&shared, of_disk).unwrap_or_else(|| StartError::failed(error.to_string()))
@@ -253,25 +234,17 @@ async fn up(parts: CoreParts, disk: RingDisk, begun: Begun) -> Result<Serving, S
         landing.adopt(moving, &Handler::new(core));
     });
     parts.mailboxes.open(&core);
-    let mut jobs = core.start_tasks(&shared.setup);
     let opened =
         parts.doors.peers.map(|door| PeerNetwork::listen(door, shared.keys.interbroker.clone())).transpose();
     let network = network.or(opened.map_err(|e| cannot_listen(core.id, e))?);
-    if let (Some(network), Some(setup)) = (network, &shared.peers) {
-        jobs.extend(core.start_peers(&network, setup));
-    }
-    if let Some(life) = life {
-        jobs.extend(core.start_cluster(life.clone()));
-        unless_stopped(&shared, core.until_registered(&life.session)).await?;
-    }
-    if core.id == CoreId(0) && !shared.first_users.is_empty() {
-        let added = core.add_bootstrap_users(shared.first_users.clone()).await;
-        added.map_err(|e| {
-            StartError::failed(format!(
-                "failed to create the users from `ringlog cluster init`: {e}; restart the broker to retry"
-            ))
-        })?;
-    }
+    let cluster = shared.peers.as_ref().zip(registration).map(|(peers, registration)| ClusterArgs {
+        networks: network.into_iter().collect(),
+        peers,
+        registration,
+    });
+    let (cores, stopped) = (std::slice::from_ref(&core), shared.stages.reached(Stage::Leave));
+    let started = start_cores(cores, &shared.setup, cluster, deleted, &shared.first_users, stopped).await;
+    let jobs = started.map_err(|error| startup_error(&shared, error))?.remove(0);
     let mut beside = vec![spawn(net.clone().run_sweep())];
     if shared.config.admin.is_some() {
         beside.push(spawn(publish(core.clone(), net.clone(), shared.board.clone())));
@@ -314,9 +287,13 @@ async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
         }
         if let Some(question) = question {
             let (image, own) = (core.catalog().image().clone(), core.node.id);
-            let cluster = core.quorum_members().map(|(leader, voters)| Known { image, own, leader, voters });
-            let answer =
-                Answer { lag: core.group_lag(&mut times).await, logs: core.topic_logs().await, cluster };
+            let cluster =
+                core.metadata.quorum_members().map(|(leader, voters)| Known { image, own, leader, voters });
+            let answer = Answer {
+                lag: core.groups.group_lag(&mut times).await,
+                logs: core.topic_logs().await,
+                cluster,
+            };
             board.answer(&core, question, answer);
             answered = question;
             sleep(SCRAPE_PAUSE).await;

@@ -103,7 +103,7 @@ impl Crowd {
         let (core, began) = (self.real().cores[0].clone(), self.universe.now());
         let made = self
             .universe
-            .run_until(0, async move { core.change_metadata(move |_| (records.clone(), ())).await });
+            .run_until(0, async move { core.metadata.change_metadata(move |_| (records.clone(), ())).await });
         made.expect("it is made");
         self.until_told(began)
     }

@@ -256,7 +256,7 @@ fn replicas_do_not_wait_for_the_metadata_of_a_broker_whose_disk_is_slow() {
     // Every broker must know the topic before the fault begins.
     cluster.universe.pass(Duration::from_secs(1));
     let leads_quorum =
-        |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].leads_quorum();
+        |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].metadata.leads_quorum();
     let slow = (0..BROKERS).find(|machine| !leads_quorum(machine)).expect("one leads");
     let is_id = |node: engine::base::NodeId, machine: usize| node.0 as usize == machine + 1;
     let partitions = cluster.partitions("orders");
@@ -299,7 +299,7 @@ fn a_replica_that_catches_up_has_nothing_that_was_deleted_meanwhile() {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
         let leader = cluster.leader("orders").expect("somebody leads");
-        if cluster.nodes[leader].as_ref().expect("it runs").cores[0].leads_quorum() {
+        if cluster.nodes[leader].as_ref().expect("it runs").cores[0].metadata.leads_quorum() {
             // Nobody starts who cannot reach that one.
             continue;
         }
@@ -407,7 +407,7 @@ fn a_coordinator_reads_its_log_again_if_another_broker_led_meanwhile() {
     let cluster = Cluster::start(4);
     let coordinator = cluster.begin_group();
     let cores = &cluster.nodes[coordinator].as_ref().expect("it runs").cores;
-    let core = cores.iter().find(|core| !core.group_list().0.is_empty()).expect("the group is there");
+    let core = cores.iter().find(|core| !core.groups.group_list().0.is_empty()).expect("the group is there");
     let mut image = core.catalog().image().clone();
     // It hears of both changes of the leader at once, and leads before and after.
     for (key, mut state) in cluster.partitions(OFFSETS_TOPIC) {
@@ -420,6 +420,6 @@ fn a_coordinator_reads_its_log_again_if_another_broker_led_meanwhile() {
     let Position { index, term } = image.position();
     image.advance(Position { index: index + 2, term });
     core.apply_image(image);
-    let (groups, is_loading) = core.group_list();
+    let (groups, is_loading) = core.groups.group_list();
     assert!(groups.is_empty() && is_loading, "nobody answers from what it remembers");
 }

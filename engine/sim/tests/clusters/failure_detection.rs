@@ -36,7 +36,7 @@ fn epochs(cluster: &Cluster, machine: usize) -> Vec<i64> {
 }
 
 fn controller(cluster: &Cluster) -> usize {
-    let members = cluster.nodes[0].as_ref().expect("it runs").cores[0].quorum_members();
+    let members = cluster.nodes[0].as_ref().expect("it runs").cores[0].metadata.quorum_members();
     members.and_then(|(leader, _)| leader).expect("an active controller").0 as usize - 1
 }
 

@@ -21,7 +21,8 @@ fn image(cluster: &Cluster, machine: usize) -> Image {
 }
 
 fn controller(cluster: &Cluster) -> usize {
-    let leads = |node: &Option<SimNode>| node.as_ref().is_some_and(|node| node.cores[0].leads_quorum());
+    let leads =
+        |node: &Option<SimNode>| node.as_ref().is_some_and(|node| node.cores[0].metadata.leads_quorum());
     cluster.nodes.iter().position(leads).expect("an active controller")
 }
 

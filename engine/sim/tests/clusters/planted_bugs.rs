@@ -33,7 +33,7 @@ fn image(cluster: &Cluster, machine: usize) -> Image {
 /// The three voters, starting with the active controller.
 fn voters(cluster: &Cluster) -> [usize; BROKERS] {
     let is_active =
-        |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].leads_quorum();
+        |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].metadata.leads_quorum();
     let controller = (0..BROKERS).find(is_active).expect("an active controller");
     [0, 1, 2].map(|step| (controller + step) % BROKERS)
 }
@@ -164,7 +164,10 @@ fn brokers_that_allocate_producer_ids_concurrently_get_different_ones() {
         cluster.universe.pass(SETTLED);
         let requests = voters(&cluster).map(|machine| {
             let core = cluster.nodes[machine].as_ref().expect("it runs").cores[0].clone();
-            cluster.universe.machine(machine).start(async move { core.allocate_producer_id().await.ok() })
+            cluster
+                .universe
+                .machine(machine)
+                .start(async move { core.metadata.allocate_producer_id().await.ok() })
         });
         let ids = requests.into_iter().filter_map(|request| cluster.universe.run_until(0, request.join()));
         ids.collect::<BTreeSet<_>>().len() == BROKERS

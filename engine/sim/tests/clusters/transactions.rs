@@ -31,7 +31,8 @@ pub(crate) fn elect_first(cluster: &Cluster, name: &'static str, machines: [usiz
 fn a_truncated_marker_is_not_reported_as_written() {
     let cluster = Cluster::start(1);
     let core = |machine: usize| &cluster.nodes[machine].as_ref().expect("it runs").cores[0];
-    let controller = (0..BROKERS).find(|machine| core(*machine).leads_quorum()).expect("a controller");
+    let controller =
+        (0..BROKERS).find(|machine| core(*machine).metadata.leads_quorum()).expect("a controller");
     let (old, new) = ((controller + 1) % BROKERS, (controller + 2) % BROKERS);
     create(&cluster, "stalled", &[old, new], &[("min.insync.replicas", "2")]);
     // Markers of one core are appended together and awaited in turn.

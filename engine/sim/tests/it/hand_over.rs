@@ -233,7 +233,7 @@ fn place(node: &SimNode, topic: &str) -> (PartitionKey, CoreId) {
 }
 
 async fn until_moved(world: &World, node: &SimNode) {
-    while node.cores.iter().any(|core| !core.pending_moves().is_empty()) {
+    while node.cores.iter().any(|core| !core.mover.pending_moves().is_empty()) {
         world.sleep(Duration::from_micros(100)).await;
     }
 }
@@ -260,14 +260,14 @@ fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
                 }
                 w.cut_at(Some(CutAt { step: w.persist_steps() + step, side }));
                 let (key, before) = place(&node, "orders");
-                node.cores[1].move_partition(key, other(before));
+                node.cores[1].mover.move_partition(key, other(before));
                 (node, before)
             });
             let told = std::rc::Rc::new(std::cell::Cell::new(5));
             let (own, w) = (told.clone(), world.clone());
             let ended = world.run_until_cut(async move {
                 let mut client = node.connect(1);
-                while !node.cores.iter().all(|core| core.pending_moves().is_empty()) || own.get() < 8 {
+                while !node.cores.iter().all(|core| core.mover.pending_moves().is_empty()) || own.get() < 8 {
                     match send(&mut client, "orders", 0, "text").await {
                         (ErrorCode::None, offset) => {
                             assert_eq!(offset, own.get());
@@ -316,7 +316,7 @@ fn a_partition_whose_move_cannot_be_written_down_stays_and_is_served() {
         let (key, before) = place(&node, "orders");
         // The log of the metadata.
         w.faults(|f| f.eio_writes_of = Some("00000000000000000001"));
-        node.cores[0].move_partition(key, other(before));
+        node.cores[0].mover.move_partition(key, other(before));
         until_moved(&w, &node).await;
         w.faults(|f| f.eio_writes_of = None);
         assert_eq!(place(&node, "orders").1, before);
@@ -342,7 +342,7 @@ fn a_partition_follows_when_the_metadata_names_another_core_first() {
         assert_eq!(create(&mut client, "orders", 1).await, ErrorCode::None);
         assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, 0));
         let (key, before) = place(&node, "orders");
-        let named = node.cores[0].change_metadata(move |catalog| {
+        let named = node.cores[0].metadata.change_metadata(move |catalog| {
             let old = catalog.image().partition(key).expect("it is there").clone();
             let partition_epoch = old.partition_epoch + 1;
             let state = Partition { core: other(before), partition_epoch, ..old };
@@ -375,7 +375,7 @@ fn a_fetch_that_waits_for_a_partition_that_moves_does_not_wait_in_vain() {
             });
             w.sleep(Duration::from_millis(50)).await;
             let (key, before) = place(&node, "orders");
-            node.cores[0].move_partition(key, other(before));
+            node.cores[0].mover.move_partition(key, other(before));
             until_moved(&w, &node).await;
             assert_eq!(place(&node, "orders").1, other(before));
             assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, 1));
@@ -433,10 +433,10 @@ fn a_group_is_coordinated_by_the_core_that_its_commits_went_to() {
                 w.sleep(Duration::from_millis(5)).await;
             }
             let (key, before) = place(&node, "__consumer_offsets");
-            node.cores[0].move_partition(key, other(before));
+            node.cores[0].mover.move_partition(key, other(before));
             let is_moving = || {
                 place(&node, "__consumer_offsets").1 == before
-                    || !node.cores.iter().all(|core| core.pending_moves().is_empty())
+                    || !node.cores.iter().all(|core| core.mover.pending_moves().is_empty())
             };
             // Whoever asks meanwhile is told what was committed, or to come again.
             while is_moving() || last != round {

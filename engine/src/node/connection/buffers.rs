@@ -12,7 +12,7 @@ use wire::Writer;
 
 use super::part::ReplyPart;
 use crate::base::Signal;
-use crate::node::turns::queue::{QueuePosition, WaitQueue};
+use crate::node::sync::queue::{QueuePosition, WaitQueue};
 
 /// The smallest receive buffer, in bytes. Connections with little traffic use this size.
 pub const RECEIVE_BYTES_MIN: usize = 16 * 1024;

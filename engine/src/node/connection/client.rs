@@ -7,10 +7,10 @@ use std::time::Duration;
 use auth::sasl::Mechanism;
 
 use super::outbox::Outbox;
+use super::piece::RecordBytes;
 use super::reply::Reply;
 use crate::base::{CoreId, Instant};
 use crate::io::Runtime;
-use crate::node::connection::piece::RecordBytes;
 use crate::node::measure::counters::CloseReason;
 use crate::security::Who;
 
@@ -71,14 +71,14 @@ pub trait Service<R: Runtime>: Clone + 'static {
     fn open(&self, client: Client) -> Self::Session;
 
     /// Returns the client's current identity, so that it can be carried over when the connection migrates.
-    fn known(&self, session: &Self::Session) -> Option<ClientIdentity>;
+    fn identity(&self, session: &Self::Session) -> Option<ClientIdentity>;
 
     /// Returns whether the client still has to authenticate. Until it does, stricter size limits and timeouts apply.
-    fn is_stranger(&self, session: &Self::Session) -> bool;
+    fn is_unauthenticated(&self, session: &Self::Session) -> bool;
 
     /// Builds the error response to an oversized frame of `len` bytes, of which only the prefix `start` was received.
     /// The caller sends it after reading and discarding the rest. On `None` the caller closes the connection.
-    fn refusal(
+    fn oversized_response(
         &self,
         start: &[u8],
         len: usize,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::base::Signal;
-use crate::node::turns::queue::{QueuePosition, WaitQueue};
+use crate::node::sync::queue::{QueuePosition, WaitQueue};
 
 /// Counts the cores' read-memory budgets that are nearly exhausted.
 ///

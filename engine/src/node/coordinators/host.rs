@@ -1,7 +1,7 @@
-//! Hosts the coordinators of one kind on one core, with their pending requests and writes.
+//! Hosts one coordinator with its pending requests and writes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
@@ -18,81 +18,6 @@ pub(crate) enum CoordinatorNotReady {
     Unavailable,
     /// Writes cannot be committed now: the partition is below `min.insync.replicas`, or the write queue is full.
     NotWritable,
-}
-
-/// The coordinators of one kind on one core, by partition index.
-pub(crate) struct CoordinatorHosts<M: CoordinatorMachine> {
-    pub(super) hosts: RefCell<BTreeMap<i32, Rc<CoordinatorHost<M>>>>,
-    pub(super) hosts_changed: Signal,
-    /// When the timer task next wakes up. `earlier_deadline` is notified if a coordinator needs it sooner.
-    pub(super) next_wakeup: Cell<Instant>,
-    pub(super) earlier_deadline: Signal,
-}
-
-impl<M: CoordinatorMachine> Default for CoordinatorHosts<M> {
-    fn default() -> Self {
-        CoordinatorHosts {
-            hosts: RefCell::default(),
-            hosts_changed: Signal::new(),
-            next_wakeup: Cell::default(),
-            earlier_deadline: Signal::new(),
-        }
-    }
-}
-
-impl<M: CoordinatorMachine> CoordinatorHosts<M> {
-    /// The partitions whose coordinators are hosted here.
-    pub(crate) fn partitions(&self) -> Vec<i32> {
-        self.hosts.borrow().keys().copied().collect()
-    }
-
-    /// Returns the host of a partition's coordinator if it has finished loading.
-    ///
-    /// # Errors
-    /// See [`CoordinatorNotReady`].
-    pub(crate) fn host(&self, partition: i32) -> Result<Rc<CoordinatorHost<M>>, CoordinatorNotReady> {
-        let host = self.hosts.borrow().get(&partition).cloned().ok_or(CoordinatorNotReady::Unavailable)?;
-        if host.stopped.get() {
-            return Err(CoordinatorNotReady::Unavailable);
-        }
-        if host.coordinator.borrow().is_none() { Err(CoordinatorNotReady::Loading) } else { Ok(host) }
-    }
-
-    /// Calls `inspect` with the coordinator of a partition.
-    ///
-    /// # Errors
-    /// See [`CoordinatorNotReady`].
-    pub(crate) fn inspect<T>(
-        &self,
-        partition: i32,
-        inspect: impl FnOnce(&M) -> T,
-    ) -> Result<T, CoordinatorNotReady> {
-        let host = self.host(partition)?;
-        let coordinator = host.coordinator.borrow();
-        coordinator.as_ref().map(inspect).ok_or(CoordinatorNotReady::Loading)
-    }
-
-    /// Calls `inspect` with every loaded coordinator. Returns false if any coordinator is not loaded.
-    pub(crate) fn inspect_all(&self, mut inspect: impl FnMut(&M)) -> bool {
-        let mut all_loaded = true;
-        for host in self.hosts.borrow().values() {
-            match host.coordinator.borrow().as_ref() {
-                Some(coordinator) => inspect(coordinator),
-                None => all_loaded = false,
-            }
-        }
-        all_loaded
-    }
-
-    /// Runs [`CoordinatorHost::step`] on every coordinator.
-    pub(crate) fn step_all(&self, mut decide: impl FnMut(&mut M, &mut Vec<M::Effect>)) {
-        self.hosts.borrow().values().for_each(|host| host.step(&mut decide));
-    }
-
-    /// Stops all coordinators and fails their pending requests when the broker shuts down.
-    pub(crate) fn stop_all(&self) {
-        self.hosts.borrow().values().for_each(|host| host.stop());
-    }
 }
 
 /// The coordinator of one partition, with its pending requests and writes.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::machine::{CoordinatorMachine, CoordinatorWriteError};
+use super::state::CoordinatorRuntime;
 use crate::base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
 use crate::io::Runtime;
 use crate::log::producers::ProducerError;
-use crate::node::core::Core;
 use crate::record::{BatchHeader, EndMarker, Records, payload};
 use crate::shard::{AppendError, AppendPurpose, Appended, FetchError, LogLoader, Marker, Ticket};
 
@@ -22,149 +22,6 @@ pub(crate) enum CoordinatorAppendFailure {
     Refused(CoordinatorWriteError),
     /// The shard went offline after accepting the records. It retries the write until this ticket is durable.
     InDoubt(Ticket),
-}
-
-/// Appends a batch for the coordinator of leader epoch `epoch` and waits until it is committed. A transactional batch
-/// carries a `verification` and is accepted only while its transaction is open.
-///
-/// # Errors
-/// See [`CoordinatorAppendFailure`].
-pub(crate) async fn append<R: Runtime>(
-    core: &Core<R>,
-    (key, epoch): (PartitionKey, LeaderEpoch),
-    batch: &[u8],
-    verification: Option<Verification>,
-) -> Result<(), CoordinatorAppendFailure> {
-    if batch.len() > crate::config::BATCH_BYTES_MAX as usize {
-        return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
-    }
-    let attempt = || match verification {
-        None => core.shard.appender().append_for(AppendPurpose::Commit, core.now(), key, batch),
-        Some(verification) => core.shard.appender().append_offsets(core.now(), key, batch, verification),
-    };
-    append_until_committed(core, (key, epoch), attempt).await
-}
-
-/// Appends a transaction marker to a coordinator's partition and waits until it is committed.
-///
-/// # Errors
-/// See [`CoordinatorAppendFailure`].
-pub(crate) async fn end_transaction<R: Runtime>(
-    core: &Core<R>,
-    (key, epoch): (PartitionKey, LeaderEpoch),
-    marker: Marker,
-) -> Result<(), CoordinatorAppendFailure> {
-    append_until_committed(core, (key, epoch), || {
-        core.shard.appender().end_transaction(core.now(), key, marker)
-    })
-    .await
-}
-
-async fn append_until_committed<R: Runtime>(
-    core: &Core<R>,
-    (key, epoch): (PartitionKey, LeaderEpoch),
-    attempt: impl Fn() -> Result<Appended, AppendError>,
-) -> Result<(), CoordinatorAppendFailure> {
-    loop {
-        // A newer coordinator may have loaded the log while this append waited for buffer space.
-        if core.shard.table().leader_epoch(key) > Some(epoch) {
-            return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
-        }
-        match attempt() {
-            Ok(appended) => {
-                let ticket = appended.ticket;
-                core.shard
-                    .until_durable(ticket)
-                    .await
-                    .map_err(|_| CoordinatorAppendFailure::InDoubt(ticket))?;
-                // Wait for the ISR, so that the next coordinator has the records too.
-                let is_committed = planted(Bug::CommitAlone)
-                    || core
-                        .shard
-                        .replica_log()
-                        .until_committed(key, appended.leader_epoch, appended.end)
-                        .await;
-                return if is_committed {
-                    Ok(())
-                } else {
-                    Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator))
-                };
-            }
-            Err(AppendError::Backpressure) => core.shard.wait_for_capacity().await,
-            Err(AppendError::Producer(
-                ProducerError::InvalidEpoch { .. } | ProducerError::CoordinatorFenced { .. },
-            )) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::Fenced)),
-            Err(AppendError::Producer(ProducerError::Unverified { .. })) => {
-                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TransactionEnded));
-            }
-            Err(AppendError::Producer(ProducerError::TooManyOpen { .. })) => {
-                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooManyTransactions));
-            }
-            Err(AppendError::LargerThanSegment { .. } | AppendError::Producer(_)) => {
-                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
-            }
-            Err(
-                AppendError::Offline
-                | AppendError::NoSpace
-                | AppendError::UnknownPartition
-                | AppendError::Moved
-                | AppendError::NotLeader
-                | AppendError::NonContiguous,
-            ) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator)),
-        }
-    }
-}
-
-/// Replays a partition from its start to its end.
-///
-/// # Errors
-/// A description of why the partition could not be loaded.
-pub(crate) async fn load<M: CoordinatorMachine, R: Runtime>(
-    core: &Core<R>,
-    key: PartitionKey,
-) -> Result<M, String> {
-    // The previous coordinator may have acknowledged records that are still above the local high watermark.
-    if !planted(Bug::LoadUnsettled) && !core.shard.replica_log().until_log_committed(key).await {
-        return Err("this broker lost the leadership before the log was committed".to_owned());
-    }
-    let mut coordinator = M::empty(&core.catalog());
-    let mut log = LogLoader::new(key);
-    while let Some(bytes) = next_batches(core, key, &mut log).await.map_err(|e| e.to_string())? {
-        let mut rest = &bytes[..];
-        while let Some(header) = BatchHeader::peek(rest) {
-            let total = header
-                .total_bytes()
-                .filter(|&n| n <= rest.len())
-                .ok_or("the log contains a truncated batch")?;
-            replay(&mut coordinator, key, &rest[..total])?;
-            rest = &rest[total..];
-        }
-        core.end_work(core.begin_work()).await;
-    }
-    Ok(coordinator)
-}
-
-/// Waits for the repair of corrupt ranges, because skipping them would rewind committed offsets and transaction states.
-async fn next_batches<R: Runtime>(
-    core: &Core<R>,
-    key: PartitionKey,
-    log: &mut LogLoader,
-) -> Result<Option<Vec<u8>>, FetchError> {
-    let epoch = core.shard.bounds(key)?.leader_epoch;
-    loop {
-        match log.next_replicated(core.shard.reader(), |range| core.expects_repair(key, range)).await {
-            Err(error @ FetchError::Repairing(_)) => {
-                if let Some(suppressed) = core.log_limiter.admit(core.monotonic()) {
-                    tracing::warn!(partition = %key, suppressed, "coordinator cannot finish loading: {error}");
-                }
-                core.runtime.sleep(REPAIR_POLL).await;
-                if core.shard.replica_log().follows(key, epoch) || core.is_stopping() {
-                    return Err(error);
-                }
-            }
-            batches => return batches,
-        }
-    }
 }
 
 fn replay<M: CoordinatorMachine>(
@@ -189,14 +46,180 @@ fn replay<M: CoordinatorMachine>(
             Ok(None) => {}
             Ok(Some(version)) => {
                 let offset = record.offset.0;
-                tracing::warn!(%partition, offset, version, "skipped a {} coordinator record written by a newer broker version", M::KIND);
+                tracing::warn!(
+                    topic = M::TOPIC,
+                    %partition,
+                    offset,
+                    version,
+                    "skipped a {} coordinator record written by a newer broker version", M::KIND
+                );
             }
             // One undecodable record must not make the whole partition unavailable.
             Err(error) => {
                 let offset = record.offset.0;
-                tracing::error!(%partition, offset, %error, "skipped a {} coordinator record that cannot be decoded", M::KIND);
+                tracing::error!(
+                    topic = M::TOPIC,
+                    %partition,
+                    offset,
+                    %error,
+                    "skipped a {} coordinator record that cannot be decoded", M::KIND
+                );
             }
         }
     }
     Ok(())
+}
+
+impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
+    /// Appends a batch for the coordinator of leader epoch `epoch` and waits until it is committed. A transactional batch
+    /// carries a `verification` and is accepted only while its transaction is open.
+    ///
+    /// # Errors
+    /// See [`CoordinatorAppendFailure`].
+    pub(super) async fn append(
+        &self,
+        (key, epoch): (PartitionKey, LeaderEpoch),
+        batch: &[u8],
+        verification: Option<Verification>,
+    ) -> Result<(), CoordinatorAppendFailure> {
+        if batch.len() > crate::config::BATCH_BYTES_MAX as usize {
+            return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
+        }
+        let attempt = || match verification {
+            None => self.shard.appender().append_for(AppendPurpose::Commit, self.context.now(), key, batch),
+            Some(verification) => {
+                self.shard.appender().append_offsets(self.context.now(), key, batch, verification)
+            }
+        };
+        self.append_until_committed((key, epoch), attempt).await
+    }
+
+    /// Appends a transaction marker to a coordinator's partition and waits until it is committed.
+    ///
+    /// # Errors
+    /// See [`CoordinatorAppendFailure`].
+    pub(super) async fn end_transaction(
+        &self,
+        (key, epoch): (PartitionKey, LeaderEpoch),
+        marker: Marker,
+    ) -> Result<(), CoordinatorAppendFailure> {
+        self.append_until_committed((key, epoch), || {
+            self.shard.appender().end_transaction(self.context.now(), key, marker)
+        })
+        .await
+    }
+
+    async fn append_until_committed(
+        &self,
+        (key, epoch): (PartitionKey, LeaderEpoch),
+        attempt: impl Fn() -> Result<Appended, AppendError>,
+    ) -> Result<(), CoordinatorAppendFailure> {
+        loop {
+            // A newer coordinator may have loaded the log while this append waited for buffer space.
+            if self.shard.table().leader_epoch(key) > Some(epoch) {
+                return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
+            }
+            match attempt() {
+                Ok(appended) => {
+                    let ticket = appended.ticket;
+                    self.shard
+                        .until_durable(ticket)
+                        .await
+                        .map_err(|_| CoordinatorAppendFailure::InDoubt(ticket))?;
+                    // Wait for the ISR, so that the next coordinator has the records too.
+                    let is_committed = planted(Bug::CommitAlone)
+                        || self
+                            .shard
+                            .replica_log()
+                            .until_committed(key, appended.leader_epoch, appended.end)
+                            .await;
+                    return if is_committed {
+                        Ok(())
+                    } else {
+                        Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator))
+                    };
+                }
+                Err(AppendError::Backpressure) => self.shard.wait_for_capacity().await,
+                Err(AppendError::Producer(
+                    ProducerError::InvalidEpoch { .. } | ProducerError::CoordinatorFenced { .. },
+                )) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::Fenced)),
+                Err(AppendError::Producer(ProducerError::Unverified { .. })) => {
+                    return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TransactionEnded));
+                }
+                Err(AppendError::Producer(ProducerError::TooManyOpen { .. })) => {
+                    return Err(CoordinatorAppendFailure::Refused(
+                        CoordinatorWriteError::TooManyTransactions,
+                    ));
+                }
+                Err(AppendError::LargerThanSegment { .. } | AppendError::Producer(_)) => {
+                    return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
+                }
+                Err(
+                    AppendError::Offline
+                    | AppendError::NoSpace
+                    | AppendError::UnknownPartition
+                    | AppendError::Moved
+                    | AppendError::NotLeader
+                    | AppendError::NonContiguous,
+                ) => return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator)),
+            }
+        }
+    }
+
+    /// Replays a partition from its start to its end.
+    ///
+    /// # Errors
+    /// A description of why the partition could not be loaded.
+    pub(super) async fn load(&self, key: PartitionKey) -> Result<M, String> {
+        // The previous coordinator may have acknowledged records that are still above the local high watermark.
+        if !planted(Bug::LoadUnsettled) && !self.shard.replica_log().until_log_committed(key).await {
+            return Err("this broker lost the leadership before the log was committed".to_owned());
+        }
+        let mut coordinator = M::empty(&self.context.catalog());
+        let mut log = LogLoader::new(key);
+        while let Some(bytes) = self.next_batches(key, &mut log).await.map_err(|e| e.to_string())? {
+            let mut rest = &bytes[..];
+            while let Some(header) = BatchHeader::peek(rest) {
+                let total = header
+                    .total_bytes()
+                    .filter(|&n| n <= rest.len())
+                    .ok_or("the log contains a truncated batch")?;
+                replay(&mut coordinator, key, &rest[..total])?;
+                rest = &rest[total..];
+            }
+            self.context.end_work(self.context.begin_work()).await;
+        }
+        Ok(coordinator)
+    }
+
+    /// Waits for the repair of corrupt ranges, because skipping them would rewind committed offsets and transaction states.
+    async fn next_batches(
+        &self,
+        key: PartitionKey,
+        log: &mut LogLoader,
+    ) -> Result<Option<Vec<u8>>, FetchError> {
+        let epoch = self.shard.bounds(key)?.leader_epoch;
+        loop {
+            match log
+                .next_replicated(self.shard.reader(), |range| self.repair.expects_repair(key, range))
+                .await
+            {
+                Err(error @ FetchError::Repairing(_)) => {
+                    if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                        tracing::warn!(
+                            topic = self.context.topic_name(key),
+                            partition = %key,
+                            suppressed,
+                            "coordinator cannot finish loading: {error}"
+                        );
+                    }
+                    self.context.runtime.sleep(REPAIR_POLL).await;
+                    if self.replicas.has_stepped_down(key, epoch) || self.context.is_stopping() {
+                        return Err(error);
+                    }
+                }
+                batches => return batches,
+            }
+        }
+    }
 }

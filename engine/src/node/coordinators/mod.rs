@@ -6,6 +6,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
+//! | `state` | the state of `CoordinatorRuntime` |
 //! | `machine` | the interface of a coordinator's state machine |
 //! | `host` | one coordinator with its pending requests and writes |
 //! | `log` | appending and replaying a coordinator's records |
@@ -15,3 +16,4 @@ pub(crate) mod host;
 pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod run;
+pub(crate) mod state;

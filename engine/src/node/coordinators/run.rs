@@ -8,19 +8,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::host::{CoordinatorHost, CoordinatorHosts, CoordinatorNotReady};
+use super::host::{CoordinatorHost, CoordinatorNotReady};
 use super::log::CoordinatorAppendFailure;
+use super::machine;
 use super::machine::{CoordinatorMachine, CoordinatorWrite};
-use super::{log as coordinator_log, machine};
+use super::state::CoordinatorRuntime;
 use crate::base::{AppendId, Now, Verification};
 use crate::group::InTransaction;
 use crate::io::Runtime;
 use crate::metadata::Partition;
-use crate::node::core::Core;
 use crate::node::limits::COORDINATOR_APPENDS_BYTES_MAX;
 use crate::record::{BatchBuilder, Codec};
 use crate::shard::Marker;
-use crate::{group, txn};
 
 /// How long a coordinator whose partition cannot be read waits before it tries again.
 const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,34 +30,15 @@ const TICK: Duration = Duration::from_millis(100);
 /// The size up to which queued writes are combined into one batch.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Connects a kind of coordinator to the core that hosts it.
-pub(crate) trait HostedCoordinator: CoordinatorMachine {
-    /// The core's coordinators of this kind.
-    fn hosts<R: Runtime>(core: &Core<R>) -> &CoordinatorHosts<Self>;
-
-    /// Starts a coordinator's background task without waiting for it.
-    fn spawn_task<R: Runtime>(core: &Rc<Core<R>>, host: &Rc<CoordinatorHost<Self>>, task: Self::Task);
-}
-
-impl<R: Runtime> Core<R> {
-    /// Reconciles the group and transaction coordinators with the metadata; see [`Core::reconcile_coordinators_of`].
-    pub(crate) fn reconcile_coordinators(self: &Rc<Self>) {
-        self.reconcile_coordinators_of::<group::Coordinator>();
-        self.reconcile_coordinators_of::<txn::TxnCoordinator>();
-    }
-
+impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     /// Starts a coordinator for each partition of `M::TOPIC` that this core leads, and stops those whose partition was
     /// deleted, moved or has a new leader epoch. Passes the current metadata to the others.
-    pub(crate) fn reconcile_coordinators_of<M: HostedCoordinator>(self: &Rc<Self>) {
-        let catalog = self.catalog();
+    pub(in crate::node) fn reconcile(self: &Rc<Self>) {
+        let catalog = self.context.catalog();
         let entry = catalog.topic(M::TOPIC);
-        let coordinators = M::hosts(self);
         // Check the shard's role too: until this broker registers, the metadata may describe its previous incarnation.
-        let is_led = |key, state: &Partition| {
-            let is_here = self.node.leads(state) && self.node.core_of(state) == self.id;
-            is_here && !self.shard.replica_log().follows(key, state.leader_epoch)
-        };
-        let mut hosts = coordinators.hosts.borrow_mut();
+        let is_led = |key, state: &Partition| self.replicas.leads(key, state);
+        let mut hosts = self.hosts.borrow_mut();
         hosts.retain(|_, host| {
             let stays = entry.is_some_and(|e| {
                 let state = e.topic.partitions.get(host.key.index as usize);
@@ -67,7 +47,7 @@ impl<R: Runtime> Core<R> {
             });
             if !stays {
                 host.stop();
-            } else if !self.coordinator_has_min_isr::<M>(host.key.index) {
+            } else if !self.has_min_isr(host.key.index) {
                 host.fail_pending(CoordinatorNotReady::NotWritable);
             }
             stays
@@ -82,27 +62,27 @@ impl<R: Runtime> Core<R> {
             if !is_led(key, state) || hosts.contains_key(&key.index) {
                 continue;
             }
-            let host = Rc::new(CoordinatorHost::<M>::new(key, state.leader_epoch, self.monotonic()));
+            let host = Rc::new(CoordinatorHost::<M>::new(key, state.leader_epoch, self.context.monotonic()));
             hosts.insert(key.index, host.clone());
-            self.runtime.spawn(run(self.clone(), host));
+            self.context.runtime.spawn(self.clone().run(host));
         }
-        coordinators.hosts_changed.notify();
+        self.hosts_changed.notify();
     }
 
     /// Whether a coordinator's partition has enough in-sync replicas to commit writes.
-    fn coordinator_has_min_isr<M: HostedCoordinator>(&self, partition: i32) -> bool {
-        let catalog = self.catalog();
+    fn has_min_isr(&self, partition: i32) -> bool {
+        let catalog = self.context.catalog();
         let entry = catalog.topic(M::TOPIC);
         let state = entry.and_then(|entry| Some((entry, entry.topic.partitions.get(partition as usize)?)));
         state.is_none_or(|(entry, state)| entry.has_enough_in_sync(state))
     }
 
     /// Replaces a coordinator whose state may differ from its log with a new one that replays the log.
-    fn reload_coordinator<M: HostedCoordinator>(self: &Rc<Self>, host: &Rc<CoordinatorHost<M>>) {
-        let (hosts, index) = (&M::hosts(self).hosts, host.key.index);
+    fn reload_coordinator(self: &Rc<Self>, host: &Rc<CoordinatorHost<M>>) {
+        let (hosts, index) = (&self.hosts, host.key.index);
         if hosts.borrow().get(&index).is_some_and(|now| Rc::ptr_eq(now, host)) {
             hosts.borrow_mut().remove(&index);
-            self.reconcile_coordinators_of::<M>();
+            self.reconcile();
         }
     }
 
@@ -110,132 +90,134 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`].
-    pub(crate) async fn call_coordinator<M: HostedCoordinator>(
+    pub(in crate::node) async fn submit(
         &self,
         partition: i32,
         request: M::Request,
     ) -> Result<M::Response, CoordinatorNotReady> {
-        let host = M::hosts(self).host(partition)?;
-        if self.shard.replica_log().follows(host.key, host.epoch) {
+        let host = self.host(partition)?;
+        if self.replicas.has_stepped_down(host.key, host.epoch) {
             return Err(CoordinatorNotReady::Unavailable);
         }
         let is_full = host.append_bytes.get() >= COORDINATOR_APPENDS_BYTES_MAX;
-        if M::may_write(&request) && (is_full || !self.coordinator_has_min_isr::<M>(partition)) {
+        if M::may_write(&request) && (is_full || !self.has_min_isr(partition)) {
             return Err(CoordinatorNotReady::NotWritable);
         }
         let submit = |coordinator: &mut M, token, out: &mut Vec<_>| {
-            coordinator.handle_request(self.now(), token, request, out)
+            coordinator.handle_request(self.context.now(), token, request, out)
         };
-        host.request(submit, || self.reschedule_coordinator_timer(&host)).await
+        host.request(submit, || self.reschedule_timer(&host)).await
     }
 
     /// Wakes the timer task if this coordinator's next deadline is earlier than the task's next wakeup.
-    fn reschedule_coordinator_timer<M: HostedCoordinator>(&self, host: &CoordinatorHost<M>) {
-        let coordinators = M::hosts(self);
+    fn reschedule_timer(&self, host: &CoordinatorHost<M>) {
         let next = host.coordinator.borrow().as_ref().and_then(M::next_deadline);
-        if next.is_some_and(|next| next < coordinators.next_wakeup.get()) {
-            coordinators.earlier_deadline.notify();
+        if next.is_some_and(|next| next < self.next_wakeup.get()) {
+            self.earlier_deadline.notify();
         }
     }
 
     /// Drives the timeouts and state expiration of one kind of coordinator. Runs until its task is cancelled.
-    pub(crate) async fn run_coordinator_timer<M: HostedCoordinator>(self: Rc<Self>) {
-        let coordinators = M::hosts(&self);
+    pub(in crate::node) async fn run_timer(self: Rc<Self>) {
         loop {
-            let wait = coordinators.hosts_changed.wait();
-            let hosts: Vec<Rc<CoordinatorHost<M>>> = coordinators.hosts.borrow().values().cloned().collect();
+            let wait = self.hosts_changed.wait();
+            let hosts: Vec<Rc<CoordinatorHost<M>>> = self.hosts.borrow().values().cloned().collect();
             if hosts.is_empty() {
                 wait.await;
                 continue;
             }
-            let interval = M::expiration_interval(&self.catalog());
+            let interval = M::expiration_interval(&self.context.catalog());
             for host in hosts {
-                let work = self.begin_work();
-                let now = self.now();
+                let work = self.context.begin_work();
+                let now = self.context.now();
                 host.step(|coordinator, out| coordinator.tick(now, out));
                 if now.mono.since(host.last_expiration.get()) >= interval {
                     host.last_expiration.set(now.mono);
                     let trusted_now = Now { wall: self.shard.clock().trusted_time(now), ..now };
                     host.step(|coordinator, out| coordinator.expire(trusted_now, out));
                 }
-                self.end_work(work).await;
+                self.context.end_work(work).await;
             }
-            let now = self.monotonic();
+            let now = self.context.monotonic();
             let mut next = None;
-            coordinators
-                .inspect_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
+            self.inspect_all(|coordinator| next = next.into_iter().chain(coordinator.next_deadline()).min());
             let until = next.map_or(now.after(TICK), |next| next.min(now.after(TICK)));
-            coordinators.next_wakeup.set(until);
-            self.wait_at_most(until.since(now), coordinators.earlier_deadline.wait()).await;
+            self.next_wakeup.set(until);
+            self.context.wait_at_most(until.since(now), self.earlier_deadline.wait()).await;
         }
     }
-}
 
-/// Loads a coordinator, then appends its writes and starts its background tasks until it is stopped.
-async fn run<M: HostedCoordinator, R: Runtime>(core: Rc<Core<R>>, host: Rc<CoordinatorHost<M>>) {
-    let coordinator: M = loop {
-        match coordinator_log::load(&core, host.key).await {
-            Ok(coordinator) => break coordinator,
-            // The coordinator was stopped while it was loading.
-            Err(_) if host.stopped.get() => return,
-            Err(error) => {
-                tracing::error!(partition = %host.key, %error, "failed to load the {} coordinator from its partition; retrying", M::KIND);
-            }
-        }
-        core.runtime.sleep(LOAD_RETRY_INTERVAL).await;
-        if host.stopped.get() {
-            return;
-        }
-    };
-    if host.stopped.get() {
-        return;
-    }
-    host.coordinator.replace(Some(coordinator));
-    host.step(|coordinator, out| {
-        coordinator.loaded(core.now(), host.key, out);
-        coordinator.update_metadata(&core.catalog());
-    });
-    let mut builder = BatchBuilder::new(Codec::None);
-    loop {
-        let wait = host.work.wait();
-        if host.stopped.get() {
-            return;
-        }
-        while let Some(task) = {
-            let mut tasks = host.tasks.borrow_mut();
-            tasks.pop_front()
-        } {
-            M::spawn_task(&core, &host, task);
-        }
-        let Some(CombinedWrite { ids, payload }) = combine_writes(&host, &mut builder, core.now()) else {
-            wait.await;
-            continue;
-        };
-        let target = (host.key, host.epoch);
-        let written = match payload {
-            WritePayload::Batch(batch, verification) => {
-                coordinator_log::append(&core, target, &batch, verification).await
-            }
-            WritePayload::Marker(marker) => coordinator_log::end_transaction(&core, target, marker).await,
-        };
-        let result = match written {
-            Ok(()) => Ok(()),
-            Err(CoordinatorAppendFailure::Refused(error)) => Err(error),
-            Err(CoordinatorAppendFailure::InDoubt(ticket)) => {
-                host.stop();
-                core.shard.journal().until_eventually_durable(ticket).await;
-                if !core.is_stopping() {
-                    core.reload_coordinator(&host);
+    /// Loads a coordinator, then appends its writes and starts its background tasks until it is stopped.
+    async fn run(self: Rc<Self>, host: Rc<CoordinatorHost<M>>) {
+        let coordinator: M = loop {
+            match self.load(host.key).await {
+                Ok(coordinator) => break coordinator,
+                // The coordinator was stopped while it was loading.
+                Err(_) if host.stopped.get() => return,
+                Err(error) => {
+                    tracing::error!(
+                        topic = self.context.topic_name(host.key),
+                        partition = %host.key,
+                        %error,
+                        "failed to load the {} coordinator from its partition; retrying", M::KIND
+                    );
                 }
+            }
+            self.context.runtime.sleep(LOAD_RETRY_INTERVAL).await;
+            if host.stopped.get() {
                 return;
             }
         };
+        if host.stopped.get() {
+            return;
+        }
+        host.coordinator.replace(Some(coordinator));
         host.step(|coordinator, out| {
-            for id in ids {
-                coordinator.appended(core.now(), id, result, out);
-            }
+            coordinator.loaded(self.context.now(), host.key, out);
+            coordinator.update_metadata(&self.context.catalog());
         });
-        core.reschedule_coordinator_timer(&host);
+        let mut builder = BatchBuilder::new(Codec::None);
+        loop {
+            let wait = host.work.wait();
+            if host.stopped.get() {
+                return;
+            }
+            while let Some(task) = {
+                let mut tasks = host.tasks.borrow_mut();
+                tasks.pop_front()
+            } {
+                (self.spawn_task)(&host, task);
+            }
+            let Some(CombinedWrite { ids, payload }) =
+                combine_writes(&host, &mut builder, self.context.now())
+            else {
+                wait.await;
+                continue;
+            };
+            let target = (host.key, host.epoch);
+            let written = match payload {
+                WritePayload::Batch(batch, verification) => self.append(target, &batch, verification).await,
+                WritePayload::Marker(marker) => self.end_transaction(target, marker).await,
+            };
+            let result = match written {
+                Ok(()) => Ok(()),
+                Err(CoordinatorAppendFailure::Refused(error)) => Err(error),
+                Err(CoordinatorAppendFailure::InDoubt(ticket)) => {
+                    host.stop();
+                    self.shard.journal().until_eventually_durable(ticket).await;
+                    if !self.context.is_stopping() {
+                        self.reload_coordinator(&host);
+                    }
+                    return;
+                }
+            };
+            host.step(|coordinator, out| {
+                for id in ids {
+                    coordinator.appended(self.context.now(), id, result, out);
+                }
+            });
+            self.reschedule_timer(&host);
+        }
     }
 }
 

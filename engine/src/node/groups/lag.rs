@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
+use super::run::Groups;
 use crate::base::{CoreId, Offset, PartitionKey};
 use crate::io::Runtime;
-use crate::node::core::Core;
 use crate::node::limits::{
     GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX, LAG_COLD_READS_MAX, LAG_QUERY_PARTITIONS_MAX,
 };
@@ -69,14 +69,14 @@ struct LagResult {
     unread: Option<FirstUnread>,
 }
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> Groups<R> {
     /// Computes the lag of the groups that this core coordinates.
     pub async fn group_lag(self: &Rc<Self>, cache: &mut LagTimestampCache) -> GroupLag {
         let mut report = self.list_committed_offsets().await;
         let mut by_core: BTreeMap<u16, Vec<LagQuery>> = BTreeMap::new();
         for (nth, commits) in report.commits.chunks(LAG_QUERY_PARTITIONS_MAX).enumerate() {
-            let work = self.begin_work();
-            let catalog = self.catalog();
+            let work = self.context.begin_work();
+            let catalog = self.context.catalog();
             for (row, commit) in (nth * LAG_QUERY_PARTITIONS_MAX..).zip(commits) {
                 let Some(entry) = catalog.topic(&commit.topic) else { continue };
                 let partition = usize::try_from(commit.partition).ok();
@@ -84,11 +84,11 @@ impl<R: Runtime> Core<R> {
                 let key = PartitionKey { topic: entry.topic.id, index: commit.partition };
                 let committed = commit.committed;
                 let cached = cache.0.get(&(key, committed)).copied();
-                let owner = self.node.core_of(state).0;
+                let owner = self.context.node.core_of(state).0;
                 by_core.entry(owner).or_default().push(LagQuery { row, key, committed, cached });
             }
             drop(catalog);
-            self.end_work(work).await;
+            self.context.end_work(work).await;
         }
         cache.0.clear();
         let mut cold_left = LAG_COLD_READS_MAX;
@@ -96,8 +96,8 @@ impl<R: Runtime> Core<R> {
             for chunk in queries.chunks(LAG_QUERY_PARTITIONS_MAX) {
                 let chunk: Vec<LagQuery> = chunk.to_vec();
                 let rows: Vec<LagQuery> = chunk.clone();
-                let work = move |core: Rc<Core<R>>| async move { query_lag(&core, chunk, cold_left).await };
-                let (results, left) = self.call(CoreId(core), work).await;
+                let work = move |groups: Rc<Self>| async move { groups.query_lag(chunk, cold_left).await };
+                let (results, left) = self.context.call(self, CoreId(core), work).await;
                 cold_left = left;
                 for (query, result) in rows.into_iter().zip(results) {
                     let commit = &mut report.commits[query.row];
@@ -116,10 +116,10 @@ impl<R: Runtime> Core<R> {
     async fn list_committed_offsets(&self) -> GroupLag {
         let mut report = GroupLag::default();
         let mut bytes = 0;
-        for host in self.groups.partitions() {
-            let work = self.begin_work();
+        for host in self.coordinators.partitions() {
+            let work = self.context.begin_work();
             // A coordinator that is still loading is reported in a later scrape.
-            let _ = self.groups.inspect(host, |coordinator| {
+            let _ = self.coordinators.inspect(host, |coordinator| {
                 let before = report.commits.len();
                 for (group, topic, partition, committed) in coordinator.committed() {
                     bytes += group.len() + topic.len();
@@ -139,38 +139,38 @@ impl<R: Runtime> Core<R> {
                 let listed = report.commits.len() - before;
                 report.omitted += (coordinator.committed_count() - listed) as u64;
             });
-            self.end_work(work).await;
+            self.context.end_work(work).await;
         }
         report
     }
-}
 
-/// Runs lag queries on the core that hosts their partitions. Also returns the remaining budget of disk reads.
-async fn query_lag<R: Runtime>(
-    core: &Rc<Core<R>>,
-    queries: Vec<LagQuery>,
-    mut cold_left: usize,
-) -> (Vec<LagResult>, usize) {
-    let mut results = Vec::with_capacity(queries.len());
-    for query in queries {
-        let work = core.begin_work();
-        let Ok(bounds) = core.shard.bounds(query.key) else {
-            results.push(LagResult { lag: None, unread: None });
-            continue;
-        };
-        let from = Offset(query.committed).max(bounds.log_start);
-        let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
-        let mut unread = query.cached.filter(|cached| lag > 0 && cached.offset == from);
-        if lag > 0 && unread.is_none() {
-            let is_hot = core.shard.reader().is_in_memory(query.key, from);
-            if is_hot || cold_left > 0 {
-                cold_left -= usize::from(!is_hot);
-                let timestamp_ms = core.shard.reader().time_at(query.key, from).await.ok().flatten();
-                unread = timestamp_ms.map(|timestamp_ms| FirstUnread { offset: from, timestamp_ms });
+    /// Runs lag queries on the core that hosts their partitions. Also returns the remaining budget of disk reads.
+    async fn query_lag(
+        self: &Rc<Self>,
+        queries: Vec<LagQuery>,
+        mut cold_left: usize,
+    ) -> (Vec<LagResult>, usize) {
+        let mut results = Vec::with_capacity(queries.len());
+        for query in queries {
+            let work = self.context.begin_work();
+            let Ok(bounds) = self.shard.bounds(query.key) else {
+                results.push(LagResult { lag: None, unread: None });
+                continue;
+            };
+            let from = Offset(query.committed).max(bounds.log_start);
+            let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
+            let mut unread = query.cached.filter(|cached| lag > 0 && cached.offset == from);
+            if lag > 0 && unread.is_none() {
+                let is_hot = self.shard.reader().is_in_memory(query.key, from);
+                if is_hot || cold_left > 0 {
+                    cold_left -= usize::from(!is_hot);
+                    let timestamp_ms = self.shard.reader().time_at(query.key, from).await.ok().flatten();
+                    unread = timestamp_ms.map(|timestamp_ms| FirstUnread { offset: from, timestamp_ms });
+                }
             }
+            results.push(LagResult { lag: Some(lag), unread });
+            self.context.end_work(work).await;
         }
-        results.push(LagResult { lag: Some(lag), unread });
-        core.end_work(work).await;
+        (results, cold_left)
     }
-    (results, cold_left)
 }

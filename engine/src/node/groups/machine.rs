@@ -1,20 +1,15 @@
 //! Adapts the group coordinator to the shared coordinator runtime.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use wire::DecodeError;
 
 use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
 use crate::group::{Answer, Ask, Coordinator, Effect, GroupError, Replayed};
-use crate::io::Runtime;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
-use crate::node::coordinators::host::{CoordinatorHost, CoordinatorHosts};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
 };
-use crate::node::coordinators::run::HostedCoordinator;
-use crate::node::core::Core;
 use crate::shard::Marker;
 
 /// The maximum number of inconsistent groups named in one log message.
@@ -57,7 +52,7 @@ impl CoordinatorMachine for Coordinator {
         if !inconsistent.is_empty() {
             let (count, first) =
                 (inconsistent.len(), &inconsistent[..inconsistent.len().min(LOGGED_GROUPS_MAX)]);
-            tracing::error!(%partition, count, ?first, "loaded consumer groups with inconsistent records; \
+            tracing::error!(topic = OFFSETS_TOPIC, %partition, count, ?first, "loaded consumer groups with inconsistent records; \
                 their members must rejoin");
         }
     }
@@ -127,15 +122,5 @@ impl CoordinatorMachine for Coordinator {
                 CoordinatorAction::Append(id, CoordinatorWrite::Marker(marker))
             }
         }
-    }
-}
-
-impl HostedCoordinator for Coordinator {
-    fn hosts<R: Runtime>(core: &Core<R>) -> &CoordinatorHosts<Coordinator> {
-        &core.groups
-    }
-
-    fn spawn_task<R: Runtime>(_: &Rc<Core<R>>, _: &Rc<CoordinatorHost<Coordinator>>, task: Self::Task) {
-        match task {}
     }
 }

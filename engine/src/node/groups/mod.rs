@@ -8,5 +8,5 @@
 //! | `lag` | consumer group lag for metrics |
 
 pub(crate) mod lag;
-pub(crate) mod machine;
+mod machine;
 pub(crate) mod run;

@@ -1,5 +1,7 @@
 //! Operations on the consumer groups that this core coordinates, other than the membership protocol.
 
+use std::rc::Rc;
+
 use wire::ErrorCode;
 
 use crate::base::{ProducerEpoch, ProducerId};
@@ -7,18 +9,38 @@ use crate::group::{
     Answer, Ask, Coordinator, Described, DescribedConsumerGroup, Fetched, GroupError, Listed, TransactionEnd,
 };
 use crate::io::Runtime;
+use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorNotReady;
-use crate::node::core::Core;
-use crate::node::requests::group;
-use crate::shard::Marker;
+use crate::node::coordinators::state::CoordinatorRuntime;
+use crate::node::errors;
+use crate::shard::{Marker, Shard};
 
-impl<R: Runtime> Core<R> {
+/// Queries and maintains the consumer groups that this core coordinates.
+pub struct Groups<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) coordinators: Rc<CoordinatorRuntime<R, Coordinator>>,
+}
+
+impl<R: Runtime> Groups<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        coordinators: &Rc<CoordinatorRuntime<R, Coordinator>>,
+    ) -> Rc<Self> {
+        context.register(Groups {
+            context: context.clone(),
+            shard: shard.clone(),
+            coordinators: coordinators.clone(),
+        })
+    }
+
     /// Returns a group's committed offsets. `member` is the member ID and epoch, which are validated for groups that
     /// use the KIP-848 consumer protocol. Callers outside the group pass no member ID.
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`]. The inner error says why the member may not fetch offsets.
-    pub(crate) fn group_offsets(
+    pub(in crate::node) fn group_offsets(
         &self,
         partition: i32,
         group: &str,
@@ -26,7 +48,7 @@ impl<R: Runtime> Core<R> {
         partitions: Option<&[(String, i32)]>,
     ) -> Result<Result<Vec<Fetched>, GroupError>, CoordinatorNotReady> {
         let (member, epoch) = member;
-        self.groups
+        self.coordinators
             .inspect(partition, |c| c.may_fetch(group, member, epoch).map(|()| c.fetch(group, partitions)))
     }
 
@@ -34,31 +56,31 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`].
-    pub(crate) fn describe_local_group(
+    pub(in crate::node) fn describe_local_group(
         &self,
         partition: i32,
         group: &str,
     ) -> Result<Option<Described>, CoordinatorNotReady> {
-        self.groups.inspect(partition, |c| c.describe(group))
+        self.coordinators.inspect(partition, |c| c.describe(group))
     }
 
     /// Describes a group that uses the KIP-848 consumer protocol, for ConsumerGroupDescribe.
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`].
-    pub(crate) fn describe_local_consumer_group(
+    pub(in crate::node) fn describe_local_consumer_group(
         &self,
         partition: i32,
         group: &str,
     ) -> Result<Option<DescribedConsumerGroup>, CoordinatorNotReady> {
-        self.groups.inspect(partition, |c| c.describe_consumer(group))
+        self.coordinators.inspect(partition, |c| c.describe_consumer(group))
     }
 
     /// Lists the groups that this core coordinates. The flag is true if a coordinator is still loading.
     #[must_use]
     pub fn group_list(&self) -> (Vec<Listed>, bool) {
         let mut list = Vec::new();
-        let all_loaded = self.groups.inspect_all(|coordinator| list.extend(coordinator.list()));
+        let all_loaded = self.coordinators.inspect_all(|coordinator| list.extend(coordinator.list()));
         (list, !all_loaded)
     }
 
@@ -71,15 +93,16 @@ impl<R: Runtime> Core<R> {
             committed: marker.committed,
             version: marker.transaction_version,
         };
-        match self.call_coordinator::<Coordinator>(partition, Ask::EndTransaction(end)).await {
-            Ok(Answer::EndTransaction(result)) => group::error_code(result),
+        match self.coordinators.submit(partition, Ask::EndTransaction(end)).await {
+            Ok(Answer::EndTransaction(result)) => errors::from_group_result(result),
             Ok(other) => unreachable!("unexpected response to EndTransaction: {other:?}"),
-            Err(error) => group::from_unavailable(error),
+            Err(error) => errors::from_unavailable(error),
         }
     }
 
     /// Removes all groups' committed offsets for a deleted topic.
-    pub(crate) fn delete_topic_offsets(&self, topic: &str) {
-        self.groups.step_all(|coordinator, out| coordinator.forget_topic(self.now(), topic, out));
+    pub(in crate::node) fn delete_topic_offsets(&self, topic: &str) {
+        self.coordinators
+            .step_all(|coordinator, out| coordinator.forget_topic(self.context.now(), topic, out));
     }
 }

@@ -1,13 +1,16 @@
 //! Cross-core messages, their outgoing queues and the responses that are pending.
+//!
+//! Messages for another core accumulate in a list, which the I/O layer transfers with one send and one wakeup. Messages
+//! between two cores stay in order.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use slab::Slab;
 
+use super::registry::ComponentRegistry;
 use crate::base::{CoreId, PartitionKey, Signal, Verification};
 use crate::node::limits::CROSS_CORE_BYTES_MAX;
 use crate::node::purgatory::produce::{AckErrors, Acks, AppendSink};
@@ -31,10 +34,10 @@ pub struct CrossCoreAppend {
 }
 
 /// A closure that is sent to another core and runs there.
-pub(crate) type CoreTask<C> = Box<dyn FnOnce(&Rc<C>) + Send>;
+pub(crate) type CoreTask = Box<dyn FnOnce(&ComponentRegistry) + Send>;
 
 /// A message from one core to another.
-pub enum CoreMessage<C> {
+pub enum CoreMessage {
     /// Asks the receiver to append a batch.
     Append(CrossCoreAppend),
     /// Returns this many bytes to the sender's in-flight budget, because the batches are appended. Their
@@ -56,51 +59,36 @@ pub enum CoreMessage<C> {
     /// Releases the buffers of the loan with this id.
     Release(usize),
     /// Runs a closure on the receiving core.
-    Run(CoreTask<C>),
+    Run(CoreTask),
     /// The result of the call with this id.
     Return(usize, Box<dyn Any + Send>),
 }
 
 /// One core's outgoing cross-core messages and pending responses.
-pub struct Mailbox<C> {
+pub struct Mailbox {
     id: CoreId,
-    pub(super) peers: Vec<CoreChannel<C>>,
+    peers: Vec<CoreChannel>,
     sinks: RefCell<Slab<(Rc<dyn AppendSink>, u32)>>,
-    pub(super) calls: RefCell<Slab<Rc<PendingCall>>>,
+    calls: RefCell<Slab<Rc<PendingCall>>>,
 }
 
-pub(super) struct CoreChannel<C> {
-    queue: RefCell<Vec<CoreMessage<C>>>,
+#[derive(Default)]
+struct CoreChannel {
+    queue: RefCell<Vec<CoreMessage>>,
     filled: Signal,
     /// The bytes of batches and counted tasks that the other core has not acknowledged.
     in_flight_bytes: Cell<usize>,
     credited: Signal,
-    /// Appends from the other core that wait for journal capacity on this one, in order.
-    pub(super) blocked_appends: RefCell<VecDeque<CrossCoreAppend>>,
-    pub(super) append_blocked: Signal,
-}
-
-impl<C> Default for CoreChannel<C> {
-    fn default() -> Self {
-        CoreChannel {
-            queue: RefCell::default(),
-            filled: Signal::new(),
-            in_flight_bytes: Cell::new(0),
-            credited: Signal::new(),
-            blocked_appends: RefCell::default(),
-            append_blocked: Signal::new(),
-        }
-    }
 }
 
 #[derive(Default)]
-pub(super) struct PendingCall {
-    pub(super) value: RefCell<Option<Box<dyn Any + Send>>>,
-    pub(super) returned: Signal,
+struct PendingCall {
+    value: RefCell<Option<Box<dyn Any + Send>>>,
+    returned: Signal,
 }
 
-impl<C> Mailbox<C> {
-    pub(crate) fn new(id: CoreId, cores: u16) -> Mailbox<C> {
+impl Mailbox {
+    pub(crate) fn new(id: CoreId, cores: u16) -> Mailbox {
         Mailbox {
             id,
             peers: (0..cores).map(|_| CoreChannel::default()).collect(),
@@ -113,7 +101,7 @@ impl<C> Mailbox<C> {
     ///
     /// # Panics
     /// Panics if `to` is this core.
-    pub fn send(&self, to: CoreId, message: CoreMessage<C>) {
+    pub fn send(&self, to: CoreId, message: CoreMessage) {
         assert_ne!(to, self.id, "a core must not send a message to itself");
         let peer = &self.peers[usize::from(to.0)];
         if let CoreMessage::Append(append) = &message {
@@ -125,7 +113,7 @@ impl<C> Mailbox<C> {
 
     /// Sends a task that is charged to the in-flight budget like a batch of `bytes`. The task must return them with a
     /// [`CoreMessage::Credit`].
-    pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, task: CoreTask<C>) {
+    pub(crate) fn send_counted(&self, to: CoreId, bytes: usize, task: CoreTask) {
         let peer = &self.peers[usize::from(to.0)];
         peer.in_flight_bytes.set(peer.in_flight_bytes.get() + bytes);
         self.send(to, CoreMessage::Run(task));
@@ -138,7 +126,7 @@ impl<C> Mailbox<C> {
     }
 
     /// Waits until messages are queued for a core, and takes all of them.
-    pub async fn outgoing(&self, to: CoreId) -> Vec<CoreMessage<C>> {
+    pub async fn outgoing(&self, to: CoreId) -> Vec<CoreMessage> {
         let peer = &self.peers[usize::from(to.0)];
         loop {
             let wait = peer.filled.wait();
@@ -159,7 +147,32 @@ impl<C> Mailbox<C> {
         }
     }
 
-    pub(super) fn credit(&self, by: CoreId, bytes: usize) {
+    /// Registers a call to another core and returns its id.
+    pub(in crate::node) fn begin_call(&self) -> usize {
+        self.calls.borrow_mut().insert(Rc::default())
+    }
+
+    /// Waits for the result of a call.
+    pub(in crate::node) async fn call_result(&self, id: usize) -> Box<dyn Any + Send> {
+        let call = self.calls.borrow()[id].clone();
+        loop {
+            let wait = call.returned.wait();
+            if let Some(value) = call.value.take() {
+                self.calls.borrow_mut().remove(id);
+                return value;
+            }
+            wait.await;
+        }
+    }
+
+    /// Passes the result of a call to the task that waits for it.
+    pub(in crate::node) fn complete_call(&self, id: usize, value: Box<dyn Any + Send>) {
+        let call = self.calls.borrow().get(id).cloned().expect("the call is pending");
+        call.value.replace(Some(value));
+        call.returned.notify();
+    }
+
+    pub(in crate::node) fn credit(&self, by: CoreId, bytes: usize) {
         let peer = &self.peers[usize::from(by.0)];
         let before = peer.in_flight_bytes.get();
         peer.in_flight_bytes
@@ -174,7 +187,7 @@ impl<C> Mailbox<C> {
         self.sinks.borrow_mut().insert((sink, parts))
     }
 
-    pub(super) fn appended(
+    pub(in crate::node) fn appended(
         &self,
         op: usize,
         part: u32,
@@ -193,6 +206,11 @@ impl<C> Mailbox<C> {
     }
 }
 
+/// Creates a task that runs on the target core's component of type `C`.
+pub(in crate::node) fn core_task<C: 'static>(work: impl FnOnce(&Rc<C>) + Send + 'static) -> CoreTask {
+    Box::new(move |components| work(&components.get()))
+}
+
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
@@ -202,7 +220,7 @@ mod tests {
 
     #[test]
     fn batches_use_the_budget_until_acknowledged() {
-        let (mailbox, other) = (Mailbox::<()>::new(CoreId(0), 2), CoreId(1));
+        let (mailbox, other) = (Mailbox::new(CoreId(0), 2), CoreId(1));
         let batch = Bytes::from(vec![0; CROSS_CORE_BYTES_MAX]);
         let (acks, key) = (Acks::Leader, PartitionKey::default());
         mailbox.send(
@@ -221,7 +239,7 @@ mod tests {
 
     #[test]
     fn counted_tasks_use_the_budget_until_credited() {
-        let (mailbox, other) = (Mailbox::<()>::new(CoreId(0), 2), CoreId(1));
+        let (mailbox, other) = (Mailbox::new(CoreId(0), 2), CoreId(1));
         (0..2).for_each(|_| mailbox.send_counted(other, CROSS_CORE_BYTES_MAX / 2, Box::new(|_| ())));
         let mut space = pin!(mailbox.until_space(other));
         let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));

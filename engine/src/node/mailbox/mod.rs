@@ -3,7 +3,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `message` | message types, outgoing queues and backpressure |
-//! | `deliver` | handling of incoming messages; calls to another core |
+//! | `registry` | finding the component that a task addresses |
 
-pub(crate) mod deliver;
 pub(crate) mod message;
+pub(crate) mod registry;

@@ -1,15 +1,12 @@
-//! Moves partitions to other cores or other brokers while they stay online.
+//! [`PartitionMover`](state::PartitionMover) moves partitions to other cores while they stay online, and removes the
+//! replicas that were reassigned to other brokers.
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `state` | a core's pending moves, removals and throttles |
+//! | `state` | the state of `PartitionMover` |
 //! | `run` | crash-safe moves between cores, one partition at a time |
-//! | `finish` | completing a reassignment once its new replicas are in the ISR |
 //! | `remove_replica` | deleting a replica that was reassigned to another broker |
-//! | `throttle` | replication throttles for replicas that are catching up |
 
-pub(crate) mod finish;
-pub(crate) mod remove_replica;
-pub(crate) mod run;
+mod remove_replica;
+mod run;
 pub(crate) mod state;
-pub(crate) mod throttle;

@@ -16,90 +16,112 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::state::PartitionMover;
 use crate::base::{CoreId, PartitionKey};
 use crate::controller::{ControllerContext, move_to_core};
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::{Catalog, hosted};
-use crate::node::core::Core;
-use crate::node::mailbox::message::CoreMessage;
+use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::shard::{PartitionHandover, QuiescedPartition};
 
 /// The pause before retrying a failed move that the metadata has already committed.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> PartitionMover<R> {
     /// Queues the move of a local partition to another core, replacing any earlier request for it. If the move fails,
     /// the partition stays on this core and the cause is logged.
     pub fn move_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) {
-        self.moves.pending.borrow_mut().insert(key, to);
-        if !self.moves.is_running.replace(true) {
-            self.runtime.spawn(self.clone().run_moves());
+        self.pending.borrow_mut().insert(key, to);
+        if !self.is_running.replace(true) {
+            self.context.runtime.spawn(self.clone().run_moves());
         }
     }
 
     /// Cancels the pending move of a partition. Returns `false` if there was none.
-    pub fn cancel_move(&self, key: PartitionKey) -> bool {
-        self.moves.pending.borrow_mut().remove(&key).is_some()
+    pub(in crate::node) fn cancel_move(&self, key: PartitionKey) -> bool {
+        self.pending.borrow_mut().remove(&key).is_some()
     }
 
     /// This core's pending moves, each with its target core.
     #[must_use]
     pub fn pending_moves(&self) -> Vec<(PartitionKey, CoreId)> {
-        self.moves.pending.borrow().iter().map(|(key, to)| (*key, *to)).collect()
+        self.pending.borrow().iter().map(|(key, to)| (*key, *to)).collect()
     }
 
     async fn run_moves(self: Rc<Self>) {
-        while !self.is_stopping() {
+        while !self.context.is_stopping() {
             let next = self.pending_moves().first().copied();
             let Some((key, to)) = next else {
                 self.checkpoint_moves().await;
-                if self.moves.pending.borrow().is_empty() {
+                if self.pending.borrow().is_empty() {
                     break;
                 }
                 continue;
             };
-            let owner = self.catalog().image().partition(key).map(|partition| self.node.core_of(partition));
+            let owner = self
+                .context
+                .catalog()
+                .image()
+                .partition(key)
+                .map(|partition| self.context.node.core_of(partition));
             let is_local = self.shard.bounds(key).is_ok();
-            let topic = self.catalog().topic_by_id(key.topic).map(|entry| entry.topic.name.clone());
+            let topic = self.context.catalog().topic_by_id(key.topic).map(|entry| entry.topic.name.clone());
             match owner {
-                Some(_) if is_local && to != self.id => match self.transfer_partition(key, to).await {
-                    Ok(()) => {
-                        self.moves.unconfirmed_targets.borrow_mut().insert(to);
-                        self.counters.partitions_moved.add(1);
-                        tracing::info!(topic, partition = %key, from = self.id.0, to = to.0, "moved a partition to another core");
+                Some(_) if is_local && to != self.context.id => {
+                    match self.transfer_partition(key, to).await {
+                        Ok(()) => {
+                            self.unconfirmed_targets.borrow_mut().insert(to);
+                            self.context.counters.partitions_moved.add(1);
+                            tracing::info!(
+                                topic,
+                                partition = %key,
+                                from = self.context.id.0,
+                                to = to.0,
+                                "moved a partition to another core"
+                            );
+                        }
+                        Err(error) => {
+                            tracing::warn!(
+                                topic,
+                                partition = %key,
+                                core = self.context.id.0,
+                                %error,
+                                "failed to move a partition to another core"
+                            );
+                        }
                     }
-                    Err(error) => {
-                        tracing::warn!(topic, partition = %key, core = self.id.0, %error, "failed to move a partition to another core");
-                    }
-                },
+                }
                 // The partition moved before this request arrived, so forward the request to its owner.
-                Some(owner) if !is_local && owner != self.id => {
-                    let forward = move |core: &Rc<Core<R>>| core.move_partition(key, to);
-                    self.mailbox.send(owner, CoreMessage::Run(Box::new(forward)));
+                Some(owner) if !is_local && owner != self.context.id => {
+                    let forward = move |mover: &Rc<Self>| mover.move_partition(key, to);
+                    self.context.mailbox.send(owner, CoreMessage::Run(core_task(forward)));
                 }
                 _ => {}
             }
-            let is_assigned = |state| to != self.id && self.node.core_of(state) == to;
+            let is_assigned = |state| to != self.context.id && self.context.node.core_of(state) == to;
             if self.shard.bounds(key).is_ok()
-                && self.catalog().image().partition(key).is_some_and(is_assigned)
+                && self.context.catalog().image().partition(key).is_some_and(is_assigned)
             {
                 // The change was committed despite the error. The partition is unavailable until it has moved.
-                self.runtime.sleep(RETRY_BACKOFF).await;
-            } else if self.moves.is_pending(key, to) {
+                self.context.runtime.sleep(RETRY_BACKOFF).await;
+            } else if self.is_pending(key, to) {
                 self.cancel_move(key);
             }
         }
-        self.moves.is_running.set(false);
+        self.is_running.set(false);
     }
 
     /// Runs steps 1 to 5. On failure the partition resumes on this core, and the error describes the cause.
     async fn transfer_partition(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
         // Validate first, so that a rejected move never blocks appends.
-        let is_assigned = decide(&self.catalog(), self.node.cores, key, to)?.is_none();
+        let is_assigned = decide(&self.context.catalog(), self.context.node.cores, key, to)?.is_none();
         let (source, state) =
             self.shard.host().begin_move_out(key).await.map_err(|error| error.to_string())?;
-        let target = self.call(to, move |core| async move { core.adopt_partition(key, state).await }).await;
+        let target = self
+            .context
+            .call(self, to, move |mover| async move { mover.adopt_partition(key, state).await })
+            .await;
         let assigned = match &target {
             Ok(_) => self.commit_core_assignment(key, to).await,
             Err(error) => Err(error.clone()),
@@ -111,13 +133,17 @@ impl<R: Runtime> Core<R> {
                     let has_left = self.shard.host().complete_move_out(key);
                     assert!(has_left, "{key} must be quiesced during its move");
                 }
-                self.call(to, move |core| async move { core.shard.host().release(target) }).await;
+                self.context
+                    .call(self, to, move |mover| async move { mover.shard.host().release(target) })
+                    .await;
                 self.shard.host().release(source);
                 Ok(())
             }
             (assigned, target) => {
                 if let Ok(target) = target {
-                    self.call(to, move |core| async move { core.shard.host().abort_move_in(target) }).await;
+                    self.context
+                        .call(self, to, move |mover| async move { mover.shard.host().abort_move_in(target) })
+                        .await;
                 }
                 self.shard.host().abort_move_out(source).await;
                 assigned
@@ -130,26 +156,27 @@ impl<R: Runtime> Core<R> {
         key: PartitionKey,
         state: PartitionHandover,
     ) -> Result<QuiescedPartition, String> {
-        let catalog = self.catalog();
+        let catalog = self.context.catalog();
         let entry = catalog.topic_by_id(key.topic).filter(|_| catalog.image().partition(key).is_some());
-        let hosted = hosted(&self.node, entry.ok_or("the partition was deleted")?, key);
+        let hosted = hosted(&self.context.node, entry.ok_or("the partition was deleted")?, key);
         self.shard.host().begin_move_in(hosted, state).await.map_err(|error| error.to_string())
     }
 
     /// Assigns the partition to the new core in the metadata. On success, every core has applied the change.
     async fn commit_core_assignment(self: &Rc<Self>, key: PartitionKey, to: CoreId) -> Result<(), String> {
-        if !self.moves.is_pending(key, to) {
+        if !self.is_pending(key, to) {
             return Err("the move was cancelled".to_owned());
         }
-        let cores = self.node.cores;
-        let change = self.change_metadata(move |catalog| match decide(catalog, cores, key, to) {
+        let cores = self.context.node.cores;
+        let change = self.metadata.change_metadata(move |catalog| match decide(catalog, cores, key, to) {
             Ok(record) => (record.into_iter().collect(), Ok(())),
             Err(refused) => (Vec::new(), Err(refused)),
         });
         change.await.map_err(|error| error.to_string())??;
         // In a cluster, the change may be committed but not yet applied here. Applying it restarts the move.
-        let catalog = self.catalog();
-        let is_applied = catalog.image().partition(key).is_some_and(|state| self.node.core_of(state) == to);
+        let catalog = self.context.catalog();
+        let is_applied =
+            catalog.image().partition(key).is_some_and(|state| self.context.node.core_of(state) == to);
         is_applied
             .then_some(())
             .ok_or_else(|| "the metadata change has not reached this broker yet".to_owned())
@@ -157,16 +184,17 @@ impl<R: Runtime> Core<R> {
 
     /// Runs step 6 for all moves since the last call. If it fails, the next move or restart completes it.
     async fn checkpoint_moves(self: &Rc<Self>) {
-        let targets = self.moves.unconfirmed_targets.borrow().clone();
+        let targets = self.unconfirmed_targets.borrow().clone();
         for core in targets {
             let checkpointed = self
-                .call(core, |core| async move { core.shard.checkpointer().checkpoint_both().await })
+                .context
+                .call(self, core, |mover| async move { mover.shard.checkpointer().checkpoint_both().await })
                 .await;
             if checkpointed != Ok(true) {
                 return;
             }
         }
-        self.moves.unconfirmed_targets.borrow_mut().clear();
+        self.unconfirmed_targets.borrow_mut().clear();
         self.shard.host().stop_checkpointing_moved();
     }
 }

@@ -1,15 +1,23 @@
-//! A core's state for partition moves, replica removals and replication throttles.
+//! A core's state for partition moves and replica removals.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use crate::base::{CoreId, Instant, NodeId, PartitionKey};
-use crate::metadata::Position;
-use crate::shard::WithdrawnReplica;
+use crate::base::{CoreId, PartitionKey};
+use crate::io::Runtime;
+use crate::node::context::CoreContext;
+use crate::node::quorum::client::QuorumClient;
+use crate::node::replicas::state::ReplicaManager;
+use crate::shard::{Shard, WithdrawnReplica};
 
-/// One core's pending moves and removals. The latest request for a partition replaces earlier ones.
-#[derive(Default)]
-pub(crate) struct Moves {
+/// Moves partitions to other cores and removes reassigned replicas. The latest request for a partition replaces earlier
+/// ones.
+pub struct PartitionMover<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) metadata: Rc<QuorumClient<R>>,
+    pub(super) replicas: Rc<ReplicaManager<R>>,
     /// The target core of each queued or running move.
     pub(super) pending: RefCell<BTreeMap<PartitionKey, CoreId>>,
     pub(super) is_running: Cell<bool>,
@@ -18,33 +26,44 @@ pub(crate) struct Moves {
     /// Replicas that were reassigned to other brokers and whose files still exist.
     pub(super) removals: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
     pub(super) is_removing: Cell<bool>,
-    pub(super) throttles: Throttles,
-    /// The metadata index at which a wait for a newer leader epoch last timed out.
-    pub(super) timed_out_index: Cell<u64>,
 }
 
-impl Moves {
+impl<R: Runtime> PartitionMover<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        metadata: &Rc<QuorumClient<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
+    ) -> Rc<Self> {
+        context.register(PartitionMover {
+            context: context.clone(),
+            shard: shard.clone(),
+            metadata: metadata.clone(),
+            replicas: replicas.clone(),
+            pending: RefCell::default(),
+            is_running: Cell::default(),
+            unconfirmed_targets: RefCell::default(),
+            removals: RefCell::default(),
+            is_removing: Cell::default(),
+        })
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        if !self.context.is_stopping() && !self.context.node.read_only {
+            assert!(
+                self.is_running.get() || self.pending.borrow().is_empty(),
+                "no task runs the pending moves"
+            );
+            assert!(
+                self.is_removing.get() || self.removals.borrow().is_empty(),
+                "no task runs the pending removals"
+            );
+        }
+    }
+
     /// Whether the move of a partition to this core is still pending.
     pub(super) fn is_pending(&self, key: PartitionKey, to: CoreId) -> bool {
         self.pending.borrow().get(&key) == Some(&to)
     }
-}
-
-/// Identifies a replication throttle.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum ThrottleSide {
-    /// This broker's limit on bytes sent.
-    Leader,
-    /// The given follower's limit on bytes received.
-    Follower(NodeId),
-}
-
-/// The state of the replication throttles on one core.
-#[derive(Default)]
-pub(super) struct Throttles {
-    /// For each throttle, the earliest time of the next send and the rate used to compute it. Changing the rate cancels
-    /// the wait.
-    pub(super) next_send: RefCell<BTreeMap<ThrottleSide, (Instant, u64)>>,
-    /// The number of cores that share each throttle, cached for one metadata position.
-    pub(super) shares: RefCell<(Position, BTreeMap<ThrottleSide, usize>)>,
 }

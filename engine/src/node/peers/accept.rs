@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::handshake::accept_handshake;
 use super::identity;
-use super::queues::PeerSetup;
+use super::queues::{PeerRpc, PeerSetup};
 use crate::base::{CoreId, Signal};
 use crate::io::{Link, Network, Runtime};
-use crate::node::core::Core;
 use crate::node::mailbox::message::CoreMessage;
+use crate::node::mailbox::registry::ComponentRegistry;
 use crate::peer::{ConnectingBroker, InboundHandshake};
 
 /// The time limit for the handshake on an accepted connection.
@@ -29,90 +29,138 @@ struct PendingHandshakes {
     ended: Signal,
 }
 
-impl<R: Runtime> Core<R> {
+/// Serves connections that bypass the message queues. A starting broker opens one to copy the metadata.
+pub(in crate::node) trait DirectConnectionHandler: 'static {
+    async fn serve_direct(&self, peer: &ConnectingBroker, link: &impl Link);
+}
+
+impl<R: Runtime> PeerRpc<R> {
     /// Starts the inter-broker networking tasks. Every core accepts connections, and core 0 also connects to all
-    /// brokers. Pass the returned tasks to [`Core::shut_down`].
+    /// brokers. Pass the returned tasks to `Core::shut_down`.
     #[must_use]
-    pub fn start_peers<N: Network>(self: &Rc<Self>, network: &N, setup: &PeerSetup) -> Vec<R::Job> {
+    pub(in crate::node) fn start_connections<N: Network>(
+        self: &Rc<Self>,
+        network: &N,
+        setup: &PeerSetup,
+        handler: Rc<impl DirectConnectionHandler>,
+    ) -> Vec<R::Job> {
         let (weak, dial_network, dial_setup) = (Rc::downgrade(self), network.clone(), setup.clone());
         let dial = move |node, core| {
             let Some(this) = weak.upgrade() else { return };
-            if this.peers.maintained.borrow_mut().insert((node, core)) {
+            if this.maintained.borrow_mut().insert((node, core)) {
                 let (network, setup) = (dial_network.clone(), dial_setup.clone());
-                this.runtime.spawn(this.clone().keep_connected(network, setup, (node, core)));
+                this.context.runtime.spawn(this.clone().keep_connected(network, setup, (node, core)));
             }
         };
-        let _ = self.peers.dial.set(Box::new(dial));
-        let mut tasks = vec![self.runtime.start(self.clone().accept_peers(network.clone(), setup.clone()))];
-        if self.id == CoreId(0) {
+        let _ = self.dial.set(Box::new(dial));
+        let mut tasks = vec![self.context.runtime.start(self.clone().accept_peers(
+            network.clone(),
+            setup.clone(),
+            handler,
+        ))];
+        if self.context.id == CoreId(0) {
             // Start at a random request id, so that a late response to the previous incarnation matches no new request.
-            self.control().last_request_id.set(setup.incarnation.as_u64_pair().1 >> 1);
-            tasks.push(self.runtime.start(self.clone().connect_to_all_brokers(setup.clone())));
+            self.requests.start_ids_after(setup.incarnation.as_u64_pair().1 >> 1);
+            tasks.push(self.context.runtime.start(self.clone().connect_to_all_brokers(setup.clone())));
             if !setup.bootstrap.is_empty() {
                 tasks.push(
-                    self.runtime.start(self.clone().probe_bootstrap_servers(network.clone(), setup.clone())),
+                    self.context
+                        .runtime
+                        .start(self.clone().probe_bootstrap_servers(network.clone(), setup.clone())),
                 );
             }
         }
         tasks
     }
 
-    async fn accept_peers<N: Network>(self: Rc<Self>, network: N, setup: PeerSetup) {
+    async fn accept_peers<N: Network>(
+        self: Rc<Self>,
+        network: N,
+        setup: PeerSetup,
+        handler: Rc<impl DirectConnectionHandler>,
+    ) {
         let handshakes = Rc::new(PendingHandshakes::default());
         loop {
             while handshakes.count.get() >= HANDSHAKES_MAX {
                 handshakes.ended.wait().await;
             }
             let link = network.accept().await;
-            if self.peers.is_shut_down() {
+            if self.is_shut_down() {
                 return;
             }
             handshakes.count.set(handshakes.count.get() + 1);
-            let (core, setup, handshakes) = (self.clone(), setup.clone(), handshakes.clone());
-            self.runtime.spawn(async move {
-                let (local, acceptor) =
-                    (core.handshake_identity(&setup), InboundHandshake::new(core.runtime.random_id()));
+            let handler = handler.clone();
+            let (peers, setup, handshakes) = (self.clone(), setup.clone(), handshakes.clone());
+            self.context.runtime.spawn(async move {
+                let (local, acceptor) = (
+                    peers.handshake_identity(&setup),
+                    InboundHandshake::new(peers.context.runtime.random_id()),
+                );
                 let own = (&local, &setup.secret);
                 let screen = async |&peer: &ConnectingBroker| {
                     // Only core 0 has a connection from every running broker.
-                    core.call(CoreId(0), move |core| async move {
-                        identity::screen(&peer, &core.node, core.catalog().image(), &core.peers)
-                    })
-                    .await
+                    peers
+                        .context
+                        .call(&peers, CoreId(0), move |peers| async move {
+                            identity::screen(
+                                &peer,
+                                &peers.context.node,
+                                peers.context.catalog().image(),
+                                &peers,
+                            )
+                        })
+                        .await
                 };
-                let handshake =
-                    accept_handshake(&link, acceptor, own, screen, &core.log_limiter, core.monotonic());
-                let peer = core.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+                let handshake = accept_handshake(
+                    &link,
+                    acceptor,
+                    own,
+                    screen,
+                    &peers.context.log_limiter,
+                    peers.context.monotonic(),
+                );
+                let peer = peers.context.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
                 handshakes.count.set(handshakes.count.get() - 1);
                 handshakes.ended.notify();
                 if let Some(Some(peer)) = peer {
-                    core.route_peer_connection(peer, link).await;
+                    peers.route_peer_connection(peer, link, handler).await;
                 }
             });
         }
     }
 
     /// Moves an accepted connection to the core that the peer requested.
-    async fn route_peer_connection<L: Link>(self: Rc<Self>, peer: ConnectingBroker, link: L) {
-        if peer.target_core == self.id {
-            return self.serve_peer_connection(peer, link).await;
+    async fn route_peer_connection<L: Link, H: DirectConnectionHandler>(
+        self: Rc<Self>,
+        peer: ConnectingBroker,
+        link: L,
+        handler: Rc<H>,
+    ) {
+        if peer.target_core == self.context.id {
+            return self.serve_peer_connection(peer, link, handler).await;
         }
         if let Ok(detached) = link.hand_over() {
-            let task = move |core: &Rc<Core<R>>| {
-                let target = core.clone();
-                core.runtime
-                    .spawn(async move { target.serve_peer_connection(peer, L::adopt(detached)).await });
+            let task = move |components: &ComponentRegistry| {
+                let (target, handler) = (components.get::<Self>(), components.get::<H>());
+                target.context.runtime.clone().spawn(async move {
+                    target.serve_peer_connection(peer, L::adopt(detached), handler).await
+                });
             };
-            self.mailbox.send(peer.target_core, CoreMessage::Run(Box::new(task)));
+            self.context.mailbox.send(peer.target_core, CoreMessage::Run(Box::new(task)));
         }
     }
 
-    async fn serve_peer_connection(self: Rc<Self>, peer: ConnectingBroker, link: impl Link) {
+    async fn serve_peer_connection(
+        self: Rc<Self>,
+        peer: ConnectingBroker,
+        link: impl Link,
+        handler: Rc<impl DirectConnectionHandler>,
+    ) {
         if peer.connection == 0 {
-            self.serve_metadata_copy(&peer, &link).await;
+            handler.serve_direct(&peer, &link).await;
             return;
         }
-        let Some(incoming) = self.peers.register_incoming(peer, INCOMING_MAX, self.monotonic()) else {
+        let Some(incoming) = self.register_incoming(peer, INCOMING_MAX, self.context.monotonic()) else {
             return;
         };
         tracing::debug!(broker = peer.node.0, core = peer.core.0, "another broker connected");
@@ -122,6 +170,6 @@ impl<R: Runtime> Core<R> {
             core = peer.core.0,
             "incoming connection from another broker closed: {reason}"
         );
-        self.peers.unregister_incoming(&incoming);
+        self.unregister_incoming(&incoming);
     }
 }

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use super::handshake::{PeerConnectError, initiate_handshake};
 use super::identity::DuplicateRefusals;
-use super::queues::PeerSetup;
+use super::queues::{PeerRpc, PeerSetup};
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
-use crate::node::core::Core;
 use crate::peer::{
     DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, ProtocolVersions,
 };
@@ -24,22 +23,22 @@ const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// fenced.
 const DUPLICATE_RETRY: Duration = Duration::from_millis(250);
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> PeerRpc<R> {
     /// The identity that this broker presents in a handshake.
     pub(super) fn handshake_identity(&self, setup: &PeerSetup) -> LocalBroker {
         LocalBroker {
-            cluster: Some(self.node.cluster).filter(|cluster| !cluster.is_nil()),
-            node: self.node.id,
-            directory: self.node.directory,
+            cluster: Some(self.context.node.cluster).filter(|cluster| !cluster.is_nil()),
+            node: self.context.node.id,
+            directory: self.context.node.directory,
             epoch: None,
             incarnation: setup.incarnation,
-            cores: self.node.cores,
+            cores: self.context.node.cores,
         }
     }
 
     /// Starts maintaining a connection to a core of another broker, unless this core already does.
     pub(in crate::node) fn connect_to_peer(&self, (node, core): (NodeId, CoreId)) {
-        if let Some(dial) = self.peers.dial.get() {
+        if let Some(dial) = self.dial.get() {
             dial(node, core);
         }
     }
@@ -51,56 +50,57 @@ impl<R: Runtime> Core<R> {
         setup: PeerSetup,
         (node, core): (NodeId, CoreId),
     ) {
-        let outgoing = self.peers.outgoing((node, core));
+        let outgoing = self.outgoing((node, core));
         let (mut backoff, mut last_error, mut failures) = (RECONNECT_BACKOFF, None, 0);
         let mut duplicate = DuplicateRefusals::default();
-        while !self.peers.is_shut_down() {
+        while !self.is_shut_down() {
             let mut addresses = self.addresses_of(&setup, node);
             if addresses.is_empty() {
                 break;
             }
             addresses.retain(|address| !duplicate.is_final(address));
             if addresses.is_empty() {
-                self.runtime.sleep(RECONNECT_BACKOFF_MAX).await;
+                self.context.runtime.sleep(RECONNECT_BACKOFF_MAX).await;
                 continue;
             }
             let address: Address = addresses.swap_remove(failures % addresses.len());
             let target = DialTarget { node: Some(node), core };
-            let (connection, nonce) = (self.peers.next_connection(), self.runtime.random_id());
+            let (connection, nonce) = (self.next_connection(), self.context.runtime.random_id());
             let secret = setup.secret.clone();
             let mut initiator = OutboundHandshake::new(
                 &self.handshake_identity(&setup),
                 secret,
-                self.id,
+                self.context.id,
                 connection,
                 target,
                 nonce,
             );
-            if self.catalog().image().address(node) == Some(&address) {
+            if self.context.catalog().image().address(node) == Some(&address) {
                 initiator.expect_member();
             }
             let handshake = initiate_handshake(&network, &address, initiator);
             match self
+                .context
                 .runtime
                 .limited(HANDSHAKE_TIMEOUT, handshake)
                 .await
                 .unwrap_or(Err(PeerConnectError::TimedOut))
             {
                 Ok((link, remote)) => {
-                    if (self.id, core) == (CoreId(0), CoreId(0)) {
+                    if (self.context.id, core) == (CoreId(0), CoreId(0)) {
                         tracing::info!(broker = node.0, %address, "connected to another broker");
                     }
-                    let connected_at = self.monotonic();
+                    let connected_at = self.context.monotonic();
                     outgoing.opened.set(outgoing.opened.get() + 1);
                     outgoing.protocol.set(remote.protocol);
                     outgoing.window.borrow_mut().open(remote.window);
                     if core == CoreId(0)
                         && remote.protocol >= ProtocolVersions::REPLICA_RECOVERY
-                        && let Some(progress) = self.peers.progress_messages.borrow().get(&node)
+                        && let Some(progress) = self.progress_messages.borrow().get(&node)
                     {
                         outgoing.window.borrow_mut().push_first(progress.clone());
                     }
-                    if let Some(greeting) = self.peers.address_message.get().filter(|_| core == CoreId(0)) {
+                    if let Some(greeting) = self.address_message.get().filter(|_| core == CoreId(0)) {
                         outgoing.window.borrow_mut().push_first(greeting.clone());
                     }
                     let reason = self.run_outgoing_connection(&outgoing, &link).await;
@@ -108,7 +108,7 @@ impl<R: Runtime> Core<R> {
                     tracing::warn!(broker = node.0, %address, "lost the connection to another broker: {reason}");
                     last_error = None;
                     // Keep backing off if connections fail right after they open.
-                    if self.monotonic().since(connected_at) > RECONNECT_BACKOFF_MAX {
+                    if self.context.monotonic().since(connected_at) > RECONNECT_BACKOFF_MAX {
                         backoff = RECONNECT_BACKOFF;
                     }
                 }
@@ -128,9 +128,9 @@ impl<R: Runtime> Core<R> {
                     }
                 }
             }
-            self.runtime.sleep(backoff).await;
+            self.context.runtime.sleep(backoff).await;
             backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
         }
-        self.peers.maintained.borrow_mut().remove(&(node, core));
+        self.maintained.borrow_mut().remove(&(node, core));
     }
 }

@@ -9,31 +9,29 @@ use std::time::Duration;
 
 use super::dial::HANDSHAKE_TIMEOUT;
 use super::handshake::initiate_handshake;
-use super::queues::PeerSetup;
+use super::queues::{PeerRpc, PeerSetup};
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
-use crate::node::core::Core;
-use crate::node::mailbox::message::CoreMessage;
+use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::peer::{DialTarget, OutboundHandshake};
 
 /// How often a broker without any peer connection probes its bootstrap servers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> PeerRpc<R> {
     /// The candidate inter-broker addresses of a broker, most likely first. Empty if the broker has left the cluster.
     pub(super) fn addresses_of(&self, setup: &PeerSetup, node: NodeId) -> Vec<Address> {
-        let catalog = self.catalog();
+        let catalog = self.context.catalog();
         let image = catalog.image();
         let configured =
             setup.brokers.iter().find(|(other, _)| *other == node).map(|(_, address)| address.clone());
         // A new peer may not be registered yet, and a joining broker has no metadata at all.
-        let may_be_member =
-            self.peers.incoming_connection((node, CoreId(0))) > 0 || image.cluster().is_none();
+        let may_be_member = self.incoming_connection((node, CoreId(0))) > 0 || image.cluster().is_none();
         if !may_be_member && configured.is_none() && image.broker(node).is_none() {
-            self.peers.announced_addresses.borrow_mut().remove(&node);
+            self.announced_addresses.borrow_mut().remove(&node);
             return Vec::new();
         }
-        let announced = self.peers.announced_addresses.borrow().get(&node).cloned();
+        let announced = self.announced_addresses.borrow().get(&node).cloned();
         let mut addresses: Vec<Address> = Vec::new();
         let stored = image.address(node).filter(|_| configured.is_none()).cloned();
         for address in configured.into_iter().chain(announced).chain(stored) {
@@ -46,25 +44,25 @@ impl<R: Runtime> Core<R> {
 
     /// Records on all cores the address that a broker announced or responded at, and connects to it. Call it on core 0.
     pub(in crate::node) fn record_peer_address(&self, node: NodeId, address: Address) {
-        for other in (1..self.node.cores).map(CoreId) {
+        for other in (1..self.context.node.cores).map(CoreId) {
             let address = address.clone();
-            let record = move |core: &Rc<Core<R>>| {
-                core.peers.announced_addresses.borrow_mut().insert(node, address);
+            let record = move |peers: &Rc<Self>| {
+                peers.announced_addresses.borrow_mut().insert(node, address);
             };
-            self.mailbox.send(other, CoreMessage::Run(Box::new(record)));
+            self.context.mailbox.send(other, CoreMessage::Run(core_task(record)));
         }
-        self.peers.announced_addresses.borrow_mut().insert(node, address);
+        self.announced_addresses.borrow_mut().insert(node, address);
         self.connect_to_peer((node, CoreId(0)));
     }
 
     /// Keeps core 0 connected to every registered or configured broker until the task is stopped.
     pub(super) async fn connect_to_all_brokers(self: Rc<Self>, setup: PeerSetup) {
         loop {
-            let metadata_applied = self.metadata_applied.wait();
-            let catalog = self.catalog();
+            let metadata_applied = self.context.metadata_applied.wait();
+            let catalog = self.context.catalog();
             let registered = catalog.image().brokers().map(|(node, _)| node);
             let configured = setup.brokers.iter().map(|(node, _)| *node);
-            for node in registered.chain(configured).filter(|node| *node != self.node.id) {
+            for node in registered.chain(configured).filter(|node| *node != self.context.node.id) {
                 self.connect_to_peer((node, CoreId(0)));
             }
             metadata_applied.await;
@@ -74,25 +72,27 @@ impl<R: Runtime> Core<R> {
     /// Probes the bootstrap servers whenever this broker has no peer connection, until the task is stopped.
     pub(super) async fn probe_bootstrap_servers<N: Network>(self: Rc<Self>, network: N, setup: PeerSetup) {
         loop {
-            let is_isolated = self.peers.connected().is_empty();
+            let is_isolated = self.connected().is_empty();
             for address in setup.other_bootstrap_servers().filter(|_| is_isolated) {
                 // Connection number 0 marks a probe. Regular connections are numbered from 1.
-                let (connection, nonce) = (0, self.runtime.random_id());
+                let (connection, nonce) = (0, self.context.runtime.random_id());
                 let (target, secret) = (DialTarget { node: None, core: CoreId(0) }, setup.secret.clone());
                 let initiator = OutboundHandshake::new(
                     &self.handshake_identity(&setup),
                     secret,
-                    self.id,
+                    self.context.id,
                     connection,
                     target,
                     nonce,
                 );
                 let handshake = initiate_handshake(&network, address, initiator);
-                if let Some(Ok((_, remote))) = self.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await {
+                if let Some(Ok((_, remote))) =
+                    self.context.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await
+                {
                     self.record_peer_address(remote.node, address.clone());
                 }
             }
-            self.runtime.sleep(PROBE_INTERVAL).await;
+            self.context.runtime.sleep(PROBE_INTERVAL).await;
         }
     }
 }

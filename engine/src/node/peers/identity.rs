@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::queues::Peers;
-use crate::io::Address;
+use super::queues::PeerRpc;
+use crate::io::{Address, Runtime};
 use crate::metadata::Image;
 use crate::node::process::Node;
 use crate::peer::{ConnectingBroker, HandshakeRefusal};
@@ -18,7 +18,7 @@ pub(super) fn screen(
     peer: &ConnectingBroker,
     node: &Node,
     image: &Image,
-    peers: &Peers,
+    peers: &PeerRpc<impl Runtime>,
 ) -> Option<HandshakeRefusal> {
     if !node.cluster.is_nil() && peer.cluster.is_some_and(|cluster| cluster != node.cluster) {
         go_offline_if_split(peer, node, image);

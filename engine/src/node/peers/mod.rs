@@ -2,13 +2,19 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `queues` | bounded message queues to and from other brokers |
+//! | `queues` | `PeerRpc` and its bounded message queues |
 //! | `handshake` | both sides of the connection handshake |
 //! | `dial` | opening and reopening outgoing connections |
 //! | `discovery` | the addresses of other brokers |
 //! | `accept` | accepting connections and routing each to its core |
 //! | `identity` | conflicts between two processes with the same broker id |
 //! | `transport` | framing, acknowledgements and detection of dead connections |
+//! | `metadata_response` | encoding metadata fetch responses from shared buffers |
+//! | `request` | sending a request and waiting for its response |
+//! | `pending` | matching responses with requests by id |
+//! | `rpc_message` | the inter-broker messages and their format |
+//! | `rpc_codec` | encoding and decoding messages |
+//! | `log_report` | encoding log reports |
 //!
 //! Each connection carries messages in one direction: the connecting broker sends, and the accepting broker
 //! acknowledges. Two brokers that connect to each other at the same time therefore need not agree on which connection
@@ -18,6 +24,12 @@ pub(crate) mod accept;
 pub(crate) mod dial;
 mod discovery;
 pub(crate) mod handshake;
-mod identity;
+pub(crate) mod identity;
+pub(crate) mod log_report;
+pub(crate) mod metadata_response;
+pub(crate) mod pending;
 pub(crate) mod queues;
+mod request;
+mod rpc_codec;
+pub(crate) mod rpc_message;
 pub(crate) mod transport;

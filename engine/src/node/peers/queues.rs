@@ -7,8 +7,10 @@ use std::rc::Rc;
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::pending::PendingRequests;
 use crate::base::{CoreId, Instant, NodeId, Signal};
-use crate::io::Address;
+use crate::io::{Address, Runtime};
+use crate::node::context::CoreContext;
 use crate::peer::{
     ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerSendError, ReceiveWindow, Secret,
     SendWindow,
@@ -87,9 +89,9 @@ impl Incoming {
     }
 }
 
-/// One core's connections and message queues to other brokers.
-#[derive(Default)]
-pub struct Peers {
+/// One core's connections to other brokers, their message queues and the requests in flight.
+pub struct PeerRpc<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
     outgoing: RefCell<BTreeMap<(NodeId, CoreId), Rc<Outgoing>>>,
     incoming: RefCell<BTreeMap<(NodeId, CoreId), Rc<Incoming>>>,
     received: RefCell<VecDeque<(Rc<Incoming>, Bytes)>>,
@@ -98,19 +100,53 @@ pub struct Peers {
     connect_attempts: Cell<u64>,
     is_shut_down: Cell<bool>,
     /// Starts the task that maintains a connection to a core of another broker.
-    pub(crate) dial: OnceCell<Box<dyn Fn(NodeId, CoreId)>>,
+    pub(super) dial: OnceCell<Box<dyn Fn(NodeId, CoreId)>>,
     /// The remote cores for which a connection task is running.
-    pub(crate) maintained: RefCell<BTreeSet<(NodeId, CoreId)>>,
+    pub(super) maintained: RefCell<BTreeSet<(NodeId, CoreId)>>,
     /// The inter-broker addresses that other brokers have announced to core 0.
-    pub(crate) announced_addresses: RefCell<BTreeMap<NodeId, Address>>,
+    pub(super) announced_addresses: RefCell<BTreeMap<NodeId, Address>>,
     /// The first message on every connection from core 0 to another broker's core 0. It announces this broker's
     /// address.
-    pub(crate) address_message: OnceCell<Bytes>,
+    pub(super) address_message: OnceCell<Bytes>,
     /// The second message on such a connection: the metadata progress that the other broker last reported.
-    pub(crate) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
+    pub(super) progress_messages: RefCell<BTreeMap<NodeId, Bytes>>,
+    pub(super) requests: PendingRequests,
 }
 
-impl Peers {
+impl<R: Runtime> PeerRpc<R> {
+    pub(in crate::node) fn new(context: &Rc<CoreContext<R>>) -> Rc<Self> {
+        context.register(PeerRpc {
+            context: context.clone(),
+            outgoing: RefCell::default(),
+            incoming: RefCell::default(),
+            received: RefCell::default(),
+            changed: Signal::default(),
+            connect_attempts: Cell::default(),
+            is_shut_down: Cell::default(),
+            dial: OnceCell::default(),
+            maintained: RefCell::default(),
+            announced_addresses: RefCell::default(),
+            address_message: OnceCell::default(),
+            progress_messages: RefCell::default(),
+            requests: PendingRequests::default(),
+        })
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        self.requests.check();
+    }
+
+    /// Sets the message that announces this broker's address on each new connection.
+    pub(in crate::node) fn set_address_message(&self, message: Bytes) {
+        let _ = self.address_message.set(message);
+    }
+
+    /// Sets the progress report that `node` receives on each new connection.
+    pub(in crate::node) fn set_progress_message(&self, node: NodeId, message: Bytes) {
+        self.progress_messages.borrow_mut().insert(node, message);
+    }
+
     /// Sends a message of up to [`MESSAGE_BYTES_MAX`](crate::peer::MESSAGE_BYTES_MAX) to core 0 of another broker.
     /// Messages arrive in order and at most once. Those in flight when a connection closes are lost.
     ///
@@ -122,10 +158,10 @@ impl Peers {
         self.send_to((to, CoreId(0)), message.into())
     }
 
-    /// Like [`Peers::send`], for any remote core that this core is [connected](crate::node::Core::connect_to_peer) to.
+    /// Like [`PeerRpc::send`], for any remote core that this core is [connected](Self::connect_to_peer) to.
     ///
     /// # Errors
-    /// The errors of [`Peers::send`].
+    /// The errors of [`PeerRpc::send`].
     pub(crate) fn send_to(
         &self,
         to: (NodeId, CoreId),
@@ -149,7 +185,7 @@ impl Peers {
         }
     }
 
-    /// Like [`Peers::receive`], but returns `None` if no message is queued.
+    /// Like [`PeerRpc::receive`], but returns `None` if no message is queued.
     pub fn try_receive(&self) -> Option<PeerMessage> {
         let (incoming, bytes) = self.received.borrow_mut().pop_front()?;
         incoming.intake.borrow_mut().consume();
@@ -298,3 +334,6 @@ impl Peers {
         self.is_shut_down.get()
     }
 }
+
+/// A core of another broker.
+pub(crate) type PeerCore = (NodeId, CoreId);

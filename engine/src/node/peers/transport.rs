@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::queues::{Incoming, Outgoing};
+use super::queues::{Incoming, Outgoing, PeerRpc};
 use crate::io::{Link, LinkError, Runtime};
-use crate::node::core::Core;
 use crate::peer::{MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerFrame, encode_part_header};
 
 /// How often the connecting broker sends a heartbeat.
@@ -50,14 +49,14 @@ async fn race<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
     .await
 }
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> PeerRpc<R> {
     /// Sends the messages queued in `outgoing` until the connection closes.
     pub(super) async fn run_outgoing_connection(
         &self,
         outgoing: &Outgoing,
         link: &impl Link,
     ) -> DisconnectReason {
-        let (last_received, probe) = (Cell::new(self.monotonic()), Cell::new(false));
+        let (last_received, probe) = (Cell::new(self.context.monotonic()), Cell::new(false));
         let send_loop = async {
             loop {
                 let changed = outgoing.changed.wait();
@@ -76,7 +75,7 @@ impl<R: Runtime> Core<R> {
         let receive_loop = async {
             loop {
                 let frame = link.receive(ACK_BYTES_MAX).await?;
-                last_received.set(self.monotonic());
+                last_received.set(self.context.monotonic());
                 let PeerFrame::Ack { through } = PeerFrame::decode(&frame)? else {
                     return Err(MalformedFrame.into());
                 };
@@ -86,8 +85,8 @@ impl<R: Runtime> Core<R> {
         };
         let watchdog = async {
             loop {
-                self.runtime.sleep(HEARTBEAT_INTERVAL).await;
-                if self.monotonic().since(last_received.get()) > IDLE_TIMEOUT {
+                self.context.runtime.sleep(HEARTBEAT_INTERVAL).await;
+                if self.context.monotonic().since(last_received.get()) > IDLE_TIMEOUT {
                     return Err(DisconnectReason::TimedOut);
                 }
                 probe.set(true);
@@ -107,13 +106,13 @@ impl<R: Runtime> Core<R> {
         let receive_loop = async {
             loop {
                 let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await?;
-                last_received.set(self.monotonic());
+                last_received.set(self.context.monotonic());
                 // A fast sender must not starve the other tasks on this core.
-                let work = self.begin_work();
+                let work = self.context.begin_work();
                 match PeerFrame::decode(&frame)? {
                     PeerFrame::Part { header: place, .. } => {
                         let bytes = Bytes::from(frame).slice(PART_HEADER_BYTES..);
-                        self.peers.receive_part(incoming, place, bytes)?;
+                        self.receive_part(incoming, place, bytes)?;
                     }
                     PeerFrame::Probe => {
                         probed.set(true);
@@ -121,7 +120,7 @@ impl<R: Runtime> Core<R> {
                     }
                     PeerFrame::Ack { .. } => return Err(MalformedFrame.into()),
                 }
-                self.end_work(work).await;
+                self.context.end_work(work).await;
             }
         };
         let ack_loop = async {
@@ -130,7 +129,7 @@ impl<R: Runtime> Core<R> {
                 if incoming.is_closed.get() {
                     return Err(DisconnectReason::Replaced);
                 }
-                let now = self.monotonic();
+                let now = self.context.monotonic();
                 if probed.take() || incoming.intake.borrow().is_ack_due(now) {
                     let through = incoming.intake.borrow_mut().acknowledge(now);
                     link.send(&[&PeerFrame::Ack { through }.encode()]).await?;
@@ -142,9 +141,9 @@ impl<R: Runtime> Core<R> {
         let watchdog = async {
             loop {
                 // Sleep until the exact deadline, because any delay here adds to the failover time.
-                match IDLE_TIMEOUT.saturating_sub(self.monotonic().since(last_received.get())) {
+                match IDLE_TIMEOUT.saturating_sub(self.context.monotonic().since(last_received.get())) {
                     Duration::ZERO => return Err(DisconnectReason::TimedOut),
-                    remaining => self.runtime.sleep(remaining).await,
+                    remaining => self.context.runtime.sleep(remaining).await,
                 }
             }
         };

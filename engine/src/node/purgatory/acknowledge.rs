@@ -2,17 +2,15 @@
 
 use std::rc::Rc;
 
-use smallvec::SmallVec;
-
 use super::produce::{
     AckError, AckErrors, AckedFrame, Acks, ProduceAppends, ProduceCompletion, UnackedProduce,
 };
+use super::state::Purgatory;
 use crate::base::{Instant, Offset, PartitionKey};
 use crate::io::Runtime;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::node::core::Core;
 use crate::node::mailbox::message::CoreMessage;
 use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::Stage;
@@ -21,28 +19,30 @@ use crate::shard::{AppendError, FRAMES_KEPT, FrameTimes, Ticket};
 /// The number of produce requests completed between checks of the executor's time budget.
 const BURST: usize = 64;
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> Purgatory<R> {
     /// Runs `completion` once the appends meet the request's `acks` setting, which may be immediately. `appended_at` is
     /// used for latency metrics.
-    pub(crate) fn acknowledge(
+    ///
+    /// Returns whether the request now waits for a high watermark.
+    pub(in crate::node) fn complete_or_delay(
         &self,
         appends: &ProduceAppends,
         appended_at: Instant,
         completion: ProduceCompletion<R>,
-    ) {
+    ) -> bool {
         let waiting = UnackedProduce { ticket: appends.ticket(), appended_at, completion };
         let ready = match appends.acks() {
             Acks::All { deadline: until } => {
                 let now = |key| self.shard.replica_log().commit_position(key);
                 let delayed =
-                    self.purgatory.borrow_mut().delay_produce(appends.appended(), until, waiting, now);
+                    self.watchers.borrow_mut().delay_produce(appends.appended(), until, waiting, now);
                 if delayed.is_none() {
-                    self.fail_if_under_min_isr(appends);
+                    return true;
                 }
                 delayed
             }
             Acks::Leader => {
-                let mut queue = self.acks.queue.borrow_mut();
+                let mut queue = self.queue.borrow_mut();
                 if queue.is_empty() && self.shard.durable() >= waiting.ticket {
                     Some((waiting, AckErrors::new()))
                 } else {
@@ -60,12 +60,13 @@ impl<R: Runtime> Core<R> {
             }
             Some((other, errors)) => self.complete_pending_produce(other, &errors),
         }
+        false
     }
 
     /// The number of produce requests that wait for a journal commit or for replication.
     #[must_use]
     pub fn waiting_for_commit(&self) -> usize {
-        self.acks.queue.borrow().len() + self.purgatory.borrow().produce_count()
+        self.queue.borrow().len() + self.watchers.borrow().produce_count()
     }
 
     /// The high watermark of a partition, or `None` if the partition is not available on this core.
@@ -73,73 +74,39 @@ impl<R: Runtime> Core<R> {
         self.shard.bounds(key).ok().map(|bounds| bounds.high_watermark)
     }
 
-    /// Sends the produce and replication responses that each commit releases. Runs until its task is cancelled.
-    pub async fn run_acks(self: Rc<Self>) {
-        loop {
-            let wait = self.shard.journal().durable_signal().wait();
-            loop {
-                let work = self.begin_work();
-                self.send_durable_responses();
-                self.record_flushed_frames();
-                self.propagate_partition_changes();
-                let more = self.complete_ready_produces();
-                self.flush_deferred_outboxes();
-                self.end_work(work).await;
-                if !more {
-                    break;
-                }
-            }
-            wait.await;
-        }
-    }
-
-    /// Passes the shard's partition changes on to delayed produces, delayed fetches and replication.
-    fn propagate_partition_changes(self: &Rc<Self>) {
-        let (mut purgatory, mut grown) = (self.purgatory.borrow_mut(), SmallVec::<[_; 4]>::new());
-        let has_followers = self.replicas.has_followers();
+    /// Applies the shard's partition changes to the delayed requests, and reports each changed partition.
+    pub(in crate::node) fn apply_partition_changes(self: &Rc<Self>, mut on_change: impl FnMut(PartitionKey)) {
+        let mut watchers = self.watchers.borrow_mut();
         self.shard.table().take_changes(|key, high_watermark| {
-            purgatory.partition_changed(key, high_watermark);
-            if has_followers {
-                grown.push(key);
-            }
+            watchers.partition_changed(key, high_watermark);
+            on_change(key);
         });
-        purgatory.sort_completed();
-        let failed = if self.shard.is_offline() { purgatory.fail_all() } else { Vec::new() };
-        drop(purgatory);
+        watchers.sort_completed();
+        let failed = if self.shard.is_offline() { watchers.fail_all() } else { Vec::new() };
+        drop(watchers);
         failed.into_iter().for_each(|waiting| self.fail_produce_offline(waiting.completion));
         self.wake_fetches();
-        grown.into_iter().for_each(|key| self.drive_replication(key));
     }
 
     /// Fails this partition with `error` in every produce request that waits for its high watermark.
     pub(in crate::node) fn fail_delayed_produces(&self, key: PartitionKey, error: AckError) {
-        if self.purgatory.borrow_mut().fail_partition(key, error) {
+        if self.watchers.borrow_mut().fail_partition(key, error) {
             self.shard.journal().durable_signal().notify();
-        }
-    }
-
-    /// Fails the partitions that are below `min.insync.replicas`. The ISR may have shrunk after the append but before
-    /// the request entered the purgatory, and that event is not repeated.
-    fn fail_if_under_min_isr(&self, appends: &ProduceAppends) {
-        if self.replicas.has_followers() {
-            let keys = appends.appended().iter().map(|appended| appended.key);
-            keys.filter(|key| self.replicas.is_under_min_isr(*key))
-                .for_each(|key| self.fail_delayed_produces(key, AckError::NotEnoughReplicas));
         }
     }
 
     /// Times out the delayed produce requests whose `timeout_ms` has elapsed.
     pub(in crate::node) fn expire_produces(&self) {
-        if self.purgatory.borrow_mut().expire(self.monotonic()) {
+        if self.watchers.borrow_mut().expire(self.context.monotonic()) {
             self.shard.journal().durable_signal().notify();
         }
     }
 
     /// Completes up to [`BURST`] produce requests that are ready. Returns whether more may be ready.
-    fn complete_ready_produces(&self) -> bool {
+    pub(in crate::node) fn complete_ready_produces(&self) -> bool {
         let durable = self.shard.durable();
         for _ in 0..BURST {
-            let mut queue = self.acks.queue.borrow_mut();
+            let mut queue = self.queue.borrow_mut();
             let waits = queue.front().map(|front| front.ticket > durable);
             if waits == Some(true) && self.shard.is_offline() {
                 let UnackedProduce { completion, .. } = queue.pop_front().expect("the queue is not empty");
@@ -150,13 +117,13 @@ impl<R: Runtime> Core<R> {
             let next = if waits == Some(false) { queue.pop_front() } else { None };
             drop(queue);
             let next = next.map(|waiting| (waiting, AckErrors::new()));
-            let next = next.or_else(|| self.purgatory.borrow_mut().next_completed());
+            let next = next.or_else(|| self.watchers.borrow_mut().next_completed());
             let Some((UnackedProduce { ticket, appended_at, mut completion }, errors)) = next else {
                 self.record_frame_latency(None);
                 return false;
             };
             if let Some(times) = self.count_frame_ack(ticket) {
-                self.clocks.record(Stage::ProduceCommit, appended_at, times.sealed);
+                self.context.clocks.record(Stage::ProduceCommit, appended_at, times.sealed);
                 if let ProduceCompletion::Reply(_, _, reply) = &mut completion {
                     reply.ready_at(times.durable);
                 }
@@ -168,36 +135,35 @@ impl<R: Runtime> Core<R> {
 
     /// Counts one acknowledgement against the journal frame of `ticket`, and returns the frame's timestamps.
     fn count_frame_ack(&self, ticket: Ticket) -> Option<FrameTimes> {
-        let mut frame = self.acks.frame.get().filter(|frame| frame.times.ticket == ticket.0);
+        let mut frame = self.frame.get().filter(|frame| frame.times.ticket == ticket.0);
         if frame.is_none() {
             let times = self.shard.journal().frame_times(ticket)?;
             frame = Some(AckedFrame { times, acks: 0 });
             self.record_frame_latency(frame);
         }
         let AckedFrame { times, acks } = frame?;
-        self.acks.frame.set(Some(AckedFrame { times, acks: acks + 1 }));
+        self.frame.set(Some(AckedFrame { times, acks: acks + 1 }));
         Some(times)
     }
 
     /// Records the current frame's write and flush latency once for each acknowledged request, then switches to `next`.
     fn record_frame_latency(&self, next: Option<AckedFrame>) {
-        if let Some(AckedFrame { times, acks }) = self.acks.frame.replace(next) {
-            self.clocks.record_many(Stage::ProduceJournal, times.written.since(times.sealed), acks);
-            self.clocks.record_many(Stage::ProduceFlush, times.durable.since(times.written), acks);
-            self.clocks.record_acks(acks);
+        if let Some(AckedFrame { times, acks }) = self.frame.replace(next) {
+            self.context.clocks.record_many(Stage::ProduceJournal, times.written.since(times.sealed), acks);
+            self.context.clocks.record_many(Stage::ProduceFlush, times.durable.since(times.written), acks);
+            self.context.clocks.record_acks(acks);
         }
     }
 
     /// Records the sizes of the journal frames flushed since the last call.
-    fn record_flushed_frames(&self) {
+    pub(in crate::node) fn record_flushed_frames(&self) {
         let durable = self.shard.durable().0;
-        let last =
-            self.acks.last_counted_ticket.replace(durable).max(durable.saturating_sub(FRAMES_KEPT as u64));
+        let last = self.last_counted_ticket.replace(durable).max(durable.saturating_sub(FRAMES_KEPT as u64));
         for ticket in last + 1..=durable {
             if let Some(times) =
                 self.shard.journal().frame_times(Ticket(ticket)).filter(|times| times.flushed)
             {
-                self.clocks.record_flush(times.bytes);
+                self.context.clocks.record_flush(times.bytes);
             }
         }
     }
@@ -212,7 +178,9 @@ impl<R: Runtime> Core<R> {
             ProduceCompletion::Part(sink, part, appended) => sink.appended(part, Ok(appended), errors),
             ProduceCompletion::CrossCore { to, op, part, bytes, appended } => {
                 let (result, errors) = (Ok(appended), errors.clone());
-                self.mailbox.send(to, CoreMessage::Appended { op, part, bytes, result, lacks: errors });
+                self.context
+                    .mailbox
+                    .send(to, CoreMessage::Appended { op, part, bytes, result, lacks: errors });
             }
         }
     }
@@ -221,7 +189,7 @@ impl<R: Runtime> Core<R> {
     fn write_ack_errors(&self, reply: &mut Reply<RecordBytes<R>>, errors: &AckErrors) {
         for (position, error) in errors {
             reply.overwrite(*position as usize + size_of::<i32>(), &error.code().code().to_be_bytes());
-            self.counters.produce_errors.add(1);
+            self.context.counters.produce_errors.add(1);
         }
     }
 
@@ -234,23 +202,25 @@ impl<R: Runtime> Core<R> {
             }
             ProduceCompletion::CrossCore { to, op, part, bytes, .. } => {
                 let (result, errors) = (Err(AppendError::Offline), AckErrors::new());
-                self.mailbox.send(to, CoreMessage::Appended { op, part, bytes, result, lacks: errors });
+                self.context
+                    .mailbox
+                    .send(to, CoreMessage::Appended { op, part, bytes, result, lacks: errors });
             }
         }
     }
 
     /// Remembers to flush a connection once the burst is over.
     fn defer_outbox_flush(&self, outbox: Rc<Outbox<RecordBytes<R>>>) {
-        let mut outboxes = self.acks.outboxes_to_flush.borrow_mut();
+        let mut outboxes = self.outboxes_to_flush.borrow_mut();
         // Consecutive requests usually come from the same connection.
         if !outboxes.last().is_some_and(|last| Rc::ptr_eq(last, &outbox)) {
             outboxes.push(outbox);
         }
     }
 
-    fn flush_deferred_outboxes(&self) {
+    pub(in crate::node) fn flush_deferred_outboxes(&self) {
         while let Some(outbox) = {
-            let mut outboxes = self.acks.outboxes_to_flush.borrow_mut();
+            let mut outboxes = self.outboxes_to_flush.borrow_mut();
             outboxes.pop()
         } {
             outbox.flush();

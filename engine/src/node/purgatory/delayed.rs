@@ -1,4 +1,4 @@
-//! [`Purgatory`] holds the requests that wait for high watermarks. It is notified of partition changes and returns the
+//! [`WatchLists`] holds the requests that wait for high watermarks. It is notified of partition changes and returns the
 //! requests that are ready.
 //!
 //! | request | waits until |
@@ -18,7 +18,7 @@ use crate::base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, plant
 pub(crate) type FetchId = (CoreId, u64);
 
 /// The delayed requests that watch the partitions of one core. `P` is the value returned when a produce completes.
-pub(crate) struct Purgatory<P> {
+pub(crate) struct WatchLists<P> {
     partitions: FxHashMap<PartitionKey, PartitionWatchers>,
     produces: Slab<DelayedProduce<P>>,
     /// The sequence number and slab key of each completed produce.
@@ -61,9 +61,9 @@ struct DelayedFetch {
     is_woken: bool,
 }
 
-impl<P> Default for Purgatory<P> {
+impl<P> Default for WatchLists<P> {
     fn default() -> Self {
-        Purgatory {
+        WatchLists {
             partitions: FxHashMap::default(),
             produces: Slab::new(),
             completed: VecDeque::new(),
@@ -75,7 +75,7 @@ impl<P> Default for Purgatory<P> {
     }
 }
 
-impl<P> Purgatory<P> {
+impl<P> WatchLists<P> {
     /// The number of produces that are waiting, or have completed but not been collected.
     pub(crate) fn produce_count(&self) -> usize {
         self.produces.len()
@@ -180,7 +180,7 @@ impl<P> Purgatory<P> {
         }
     }
 
-    /// Sorts the completed produces into arrival order. Call this after [`Purgatory::partition_changed`].
+    /// Sorts the completed produces into arrival order. Call this after [`WatchLists::partition_changed`].
     pub(crate) fn sort_completed(&mut self) {
         self.completed.make_contiguous().sort_unstable();
     }
@@ -319,7 +319,7 @@ mod tests {
     const NEVER: Instant = Instant(u64::MAX);
 
     /// Drains the completed produces and returns those without errors.
-    fn succeeded(purgatory: &mut Purgatory<u32>) -> Vec<u32> {
+    fn succeeded(purgatory: &mut WatchLists<u32>) -> Vec<u32> {
         completed(purgatory)
             .into_iter()
             .filter(|(_, errors)| errors.is_empty())
@@ -327,7 +327,7 @@ mod tests {
             .collect()
     }
 
-    fn completed(purgatory: &mut Purgatory<u32>) -> Vec<(u32, Vec<(u32, AckError)>)> {
+    fn completed(purgatory: &mut WatchLists<u32>) -> Vec<(u32, Vec<(u32, AckError)>)> {
         purgatory.sort_completed();
         purgatory.check();
         std::iter::from_fn(|| purgatory.next_completed())
@@ -343,7 +343,7 @@ mod tests {
     /// Delays a produce with these end offsets, using their indexes as response positions. Returns its errors if it
     /// completes immediately.
     fn delay(
-        purgatory: &mut Purgatory<u32>,
+        purgatory: &mut WatchLists<u32>,
         ends: &[(PartitionKey, Offset)],
         number: u32,
         lookup: impl Fn(PartitionKey) -> Option<(LeaderEpoch, Offset)>,
@@ -357,7 +357,7 @@ mod tests {
 
     #[test]
     fn a_produce_waits_until_all_its_partitions_are_committed() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         let ends = [(key(0), Offset(5)), (key(1), Offset(3))];
         assert_eq!(delay(&mut purgatory, &ends, 1, at_zero), None);
         assert_eq!(delay(&mut purgatory, &[(key(1), Offset(4))], 2, at_zero), None);
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn a_duplicate_batch_waits_only_for_the_original() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         for (end, number) in [(5, 1), (9, 2), (5, 3)] {
             assert_eq!(delay(&mut purgatory, &[(key(0), Offset(end))], number, at_zero), None);
         }
@@ -382,7 +382,7 @@ mod tests {
 
     #[test]
     fn produces_complete_in_arrival_order() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         for number in 0..6 {
             let end = Offset(i64::from(number) + 1);
             assert_eq!(delay(&mut purgatory, &[(key(number as i32 % 2), end)], number, at_zero), None);
@@ -394,7 +394,7 @@ mod tests {
 
     #[test]
     fn removing_a_partition_releases_its_waiters() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         let fetch = (CoreId(1), 7);
         purgatory.delay_fetch(fetch, vec![key(0), key(1)], |_| Some(Offset::ZERO));
         assert_eq!(delay(&mut purgatory, &[(key(0), Offset(5))], 1, at_zero), None);
@@ -406,7 +406,7 @@ mod tests {
 
     #[test]
     fn losing_leadership_fails_only_that_partition() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         let all_of = |keys: &[i32]| keys.iter().map(|&index| (key(index), Offset(5))).collect::<Vec<_>>();
         for (number, keys) in [(1, vec![0, 1]), (2, vec![1]), (3, vec![0])] {
             assert_eq!(delay(&mut purgatory, &all_of(&keys), number, at_zero), None);
@@ -426,7 +426,7 @@ mod tests {
 
     #[test]
     fn an_append_from_an_older_epoch_fails_regardless_of_the_high_watermark() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         let lookup = |key: PartitionKey| Some((LeaderEpoch(EPOCH.0 + key.index), Offset(9)));
         let ends = [(key(0), Offset(5)), (key(1), Offset(5))];
         assert_eq!(delay(&mut purgatory, &ends, 1, lookup), Some(vec![(1, AckError::NotLeader)]));
@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn a_timeout_fails_only_the_uncommitted_partitions() {
-        let mut purgatory = Purgatory::default();
+        let mut purgatory = WatchLists::default();
         for (number, deadline) in [(1, 10), (2, 30), (3, 20)] {
             let appended = |index, position| AppendedPartition {
                 key: key(index),
@@ -456,7 +456,7 @@ mod tests {
 
     #[test]
     fn fetch_wakeups_are_coalesced_and_stop_when_the_fetch_ends() {
-        let mut purgatory = Purgatory::<u32>::default();
+        let mut purgatory = WatchLists::<u32>::default();
         let [first, second] = [(CoreId(0), 1), (CoreId(0), 2)];
         purgatory.delay_fetch(first, vec![key(0), key(1)], |_| Some(Offset::ZERO));
         purgatory.delay_fetch(second, vec![key(1)], |_| Some(Offset::ZERO));
@@ -475,7 +475,7 @@ mod tests {
         /// For any order of events, each produce ends exactly once: when all its batches are committed, or by failing.
         #[test]
         fn each_produce_ends_once(steps in prop::collection::vec((0..6u8, 0..3i32, 1..4i64), 1..80)) {
-            let mut purgatory = Purgatory::default();
+            let mut purgatory = WatchLists::default();
             let (mut ends, mut watermarks) = ([0; 3], [0; 3]);
             let mut waiting: Vec<(u32, Vec<(usize, i64)>)> = Vec::new();
             for (number, (action, index, more)) in (0..).zip(steps) {

@@ -3,14 +3,14 @@
 //!
 //! | file | responsibility |
 //! |---|---|
+//! | `state` | the state of `Purgatory` |
 //! | `delayed` | which requests wait for each partition's high watermark, and which are ready |
 //! | `produce` | the state of a produce request that awaits acknowledgement |
 //! | `acknowledge` | completes produce requests after each commit |
 //! | `fetch` | registers a delayed fetch with the cores that host its partitions |
-//! | `fetch_signals` | the wakeup signals of one core's delayed fetches |
 
-pub(crate) mod acknowledge;
+mod acknowledge;
 pub(crate) mod delayed;
 pub(crate) mod fetch;
-pub(crate) mod fetch_signals;
 pub(crate) mod produce;
+pub(crate) mod state;

@@ -1,7 +1,5 @@
 //! The state of produce requests that have been appended but not yet acknowledged.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -67,7 +65,7 @@ pub(crate) type AckErrors = SmallVec<[(u32, AckError); 1]>;
 /// A batch that a produce request appended to one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AppendedPartition {
-    pub(super) key: PartitionKey,
+    pub(in crate::node) key: PartitionKey,
     /// The offset after the batch's last record.
     pub(super) end: Offset,
     /// The leader epoch in which the batch was appended.
@@ -114,7 +112,7 @@ impl ProduceAppends {
         self.ticket.unwrap_or_default()
     }
 
-    pub(super) fn appended(&self) -> &[AppendedPartition] {
+    pub(in crate::node) fn appended(&self) -> &[AppendedPartition] {
         &self.appended
     }
 }
@@ -161,25 +159,4 @@ pub(super) struct AckedFrame {
     pub(super) times: FrameTimes,
     /// The number of the frame's requests acknowledged so far.
     pub(super) acks: u64,
-}
-
-/// A core's acknowledgement state, including the `acks=1` requests, which wait only for the local journal. Frames
-/// become durable in order, so a FIFO queue suffices and a commit visits only the requests that it completes.
-pub struct Acknowledgements<R: Runtime> {
-    pub(super) queue: RefCell<VecDeque<UnackedProduce<R>>>,
-    pub(super) outboxes_to_flush: RefCell<Vec<Rc<Outbox<RecordBytes<R>>>>>,
-    pub(super) frame: Cell<Option<AckedFrame>>,
-    /// The ticket of the last frame recorded in the flush metrics.
-    pub(super) last_counted_ticket: Cell<u64>,
-}
-
-impl<R: Runtime> Default for Acknowledgements<R> {
-    fn default() -> Self {
-        Acknowledgements {
-            queue: Default::default(),
-            outboxes_to_flush: Default::default(),
-            frame: Default::default(),
-            last_counted_ticket: Default::default(),
-        }
-    }
 }

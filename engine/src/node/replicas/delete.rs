@@ -3,16 +3,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::state::ReplicaManager;
 use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::controller::demote_elr_record;
 use crate::io::Runtime;
-use crate::node::core::Core;
 use crate::shard::{DeleteRecords, DeleteRecordsError};
 
 /// How often a deletion checks the progress of the followers.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> ReplicaManager<R> {
     /// Deletes records on the leader and waits up to `timeout` for the ISR to do the same. Each outcome is the new log
     /// start offset, an error, or `None` on timeout. Followers still apply a deletion that timed out.
     pub(in crate::node) async fn delete_records_on_isr(
@@ -25,17 +25,17 @@ impl<R: Runtime> Core<R> {
             Some(outcome.map_err(|error| self.client_delete_error(deletion.key, error)))
         };
         let mut outcomes: Vec<_> = deletions.iter().zip(outcomes).map(client_outcome).collect();
-        let deadline = self.monotonic().after(timeout);
+        let deadline = self.context.monotonic().after(timeout);
         for (deletion, outcome) in deletions.iter().zip(&mut outcomes) {
             let Some(Ok(log_start)) = *outcome else { continue };
-            self.replicas.wake_partition(deletion.key, self.monotonic());
+            self.wake_partition(deletion.key, self.context.monotonic());
             *outcome = loop {
                 match self.isr_has_deleted(deletion.key, log_start) {
                     None => break Some(Err(DeleteRecordsError::Moved)),
                     Some(true) if !self.has_elr(deletion.key) => break Some(Ok(log_start)),
-                    Some(_) if self.monotonic() >= deadline => break None,
+                    Some(_) if self.context.monotonic() >= deadline => break None,
                     Some(true) => self.demote_elr(deletion.key).await,
-                    Some(false) => self.runtime.sleep(POLL_INTERVAL).await,
+                    Some(false) => self.context.runtime.sleep(POLL_INTERVAL).await,
                 }
             };
         }
@@ -43,28 +43,30 @@ impl<R: Runtime> Core<R> {
     }
 
     fn has_elr(&self, key: PartitionKey) -> bool {
-        self.catalog().image().partition(key).is_some_and(|state| !state.elr.is_empty())
+        self.context.catalog().image().partition(key).is_some_and(|state| !state.elr.is_empty())
     }
 
     /// An ELR member that missed the deletion would serve the deleted records again if it were elected.
     async fn demote_elr(self: &Rc<Self>, key: PartitionKey) {
-        let node = self.node.id;
+        let node = self.context.node.id;
         // The caller retries until its request times out.
         let _ = self
+            .metadata
             .change_metadata(move |catalog| {
                 (demote_elr_record(catalog.image(), key, node).into_iter().collect(), ())
             })
             .await;
-        self.runtime.sleep(POLL_INTERVAL).await;
+        self.context.runtime.sleep(POLL_INTERVAL).await;
     }
 
     /// Whether the whole ISR has deleted the records below `log_start`, or `None` if this broker is not the leader.
     fn isr_has_deleted(&self, key: PartitionKey, log_start: Offset) -> Option<bool> {
-        let catalog = self.catalog();
+        let catalog = self.context.catalog();
         // This broker no longer tracks the followers if the leadership has moved.
-        let state = catalog.image().partition(key).filter(|state| state.leader == Some(self.node.id))?;
+        let state =
+            catalog.image().partition(key).filter(|state| state.leader == Some(self.context.node.id))?;
         if state.replicas.len() > 1 && !planted(Bug::DeleteAlone) {
-            self.replicas.has_deleted(key, log_start)
+            self.has_deleted(key, log_start)
         } else {
             Some(true)
         }

@@ -1,36 +1,30 @@
-//! Partition replication. Each core pushes the partitions that it leads to the cores that host their followers, and
-//! appends the batches that it receives from other leaders.
+//! [`ReplicaManager`](state::ReplicaManager) decides which partitions a core leads, and pushes their batches to the
+//! cores that host the followers. It is the only component that sets a replica's role in the shard.
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `state` | the replication state of one core |
+//! | `state` | the state of `ReplicaManager` |
+//! | `throttle` | replication throttles for replicas that are catching up |
 //! | `role` | leader and follower transitions, and ISR maintenance |
 //! | `stream` | the leader's requests to one core of another broker |
-//! | `follow` | how a follower applies replication requests |
-//! | `respond` | when a follower responds to the leader |
-//! | `data_loss` | what happens when a replica turns out to lack committed records |
+//! | `data_loss` | what the leader does when it lacks committed records |
 //! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
 //! | `delete` | DeleteRecords across the ISR |
-//! | `repair` | repair of corrupt ranges from other replicas |
-//! | `quarantine` | when an only copy that may have lost records returns to service |
-//! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
 //! | `counts` | the counts of under-replicated and offline partitions |
-//! | `status` | partition counts and quorum status for metrics and admin pages |
+//! | `status` | partition counts and log reports |
+//! | `produce` | appending produced batches, including those from other cores |
 //!
 //! A leader sends batches while it is still writing them, so all replicas flush concurrently before an `acks=all`
 //! request is acknowledged. A follower may therefore hold records that its leader loses in a crash; `ReplicaLog`
 //! explains why that is safe.
 
 pub(crate) mod counts;
-mod data_loss;
-pub(crate) mod delete;
-pub(crate) mod follow;
-mod quarantine;
-mod rebuild;
-pub(crate) mod repair;
-mod respond;
-pub(crate) mod role;
+pub(crate) mod data_loss;
+mod delete;
+mod produce;
+mod role;
 mod stale_leader;
 pub(crate) mod state;
 mod status;
-pub(crate) mod stream;
+mod stream;
+mod throttle;

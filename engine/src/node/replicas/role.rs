@@ -1,16 +1,17 @@
 //! Makes this broker the leader or a follower of each of its partitions, and maintains the ISR of those that it leads.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::base::{Bug, PartitionKey, planted};
+use super::state::ReplicaManager;
+use crate::base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
 use crate::controller::{IsrChange, isr_records};
 use crate::io::Runtime;
-use crate::metadata::Image;
+use crate::metadata::{Image, Partition};
 use crate::node::catalog::TopicEntry;
-use crate::node::cluster::change_log::ChangeCause;
-use crate::node::core::Core;
 use crate::node::purgatory::produce::AckError;
+use crate::node::quorum::change_log::ChangeCause;
 use crate::partition::Role;
 use crate::replica::LeaderState;
 
@@ -20,14 +21,15 @@ const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of partitions checked before yielding to other tasks.
 const PARTITIONS_PER_YIELD: usize = 256;
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> ReplicaManager<R> {
     /// At startup, makes every replicated partition a follower whose records are hidden from consumers. If this broker
     /// becomes the leader, it restores the previous high watermark and advances it once the followers have responded.
-    pub(in crate::node) fn init_replica_roles(self: &Rc<Self>) {
-        let catalog = self.catalog();
-        let has_peers = self.node.has_peers(catalog.image());
+    pub(in crate::node) fn init_replica_roles(&self, may_have_lost_records: bool) {
+        self.may_have_lost_records.set(may_have_lost_records);
+        let catalog = self.context.catalog();
+        let has_peers = self.context.node.has_peers(catalog.image());
         for entry in catalog.topics() {
-            for key in self.own_partitions(entry) {
+            for key in self.context.own_partitions(entry) {
                 let state = &entry.topic.partitions[key.index as usize];
                 if state.replicas.len() > 1 || has_peers && self.shard.replica_log().is_quarantined(key) {
                     if !planted(Bug::ShowAllAfterRestart) {
@@ -44,8 +46,9 @@ impl<R: Runtime> Core<R> {
 
     /// Whether this incarnation of the broker is registered and unfenced. Until then it leads no replicated partition.
     fn is_registered(&self, image: &Image) -> bool {
-        let session = image.session(self.node.id);
-        session.is_some_and(|session| session.incarnation == self.node.incarnation && !session.is_fenced)
+        let session = image.session(self.context.node.id);
+        session
+            .is_some_and(|session| session.incarnation == self.context.node.incarnation && !session.is_fenced)
     }
 
     /// Makes the local replica the leader or a follower, as the metadata specifies.
@@ -61,7 +64,7 @@ impl<R: Runtime> Core<R> {
             self.shard.replica_log().discard_stored_high_watermark(key, unclean);
         }
         if state.replicas.len() == 1 {
-            self.replicas.leaders.borrow_mut().remove(&key);
+            self.leaders.borrow_mut().remove(&key);
             let is_offline =
                 self.shard.replica_log().is_quarantined(key) && self.shard.replica_log().follows(key, epoch);
             return self.shard.replica_log().set_role(
@@ -70,7 +73,7 @@ impl<R: Runtime> Core<R> {
                 epoch,
             );
         }
-        if !self.node.leads(state) || !self.is_registered(image) {
+        if !self.context.node.leads(state) || !self.is_registered(image) {
             if state.unclean_epoch > self.shard.table().leader_epoch(key) && !planted(Bug::KeepShown) {
                 // An unclean election may have lost committed records, so the old high watermark must
                 // not block truncation.
@@ -85,41 +88,42 @@ impl<R: Runtime> Core<R> {
             return;
         }
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
-        let now = self.monotonic();
-        let others = state.replicas.iter().copied().filter(|&node| node != self.node.id);
+        let now = self.context.monotonic();
+        let others = state.replicas.iter().copied().filter(|&node| node != self.context.node.id);
         let followers = others.map(|node| (node, image.core_on(node, state)));
         {
-            let mut leaders = self.replicas.leaders.borrow_mut();
+            let mut leaders = self.leaders.borrow_mut();
             if leaders.get(&key).is_none_or(|leader| leader.epoch() != epoch) {
                 if planted(Bug::ShowAllAsLeader) {
                     self.shard.replica_log().raise_high_watermark(key, ends.durable);
                 }
                 let followers = followers.clone();
                 let known = (ends.durable, ends.high_watermark);
-                let mut leader = LeaderState::new((self.node.id, epoch), followers, known, ends.log_end, now);
+                let mut leader =
+                    LeaderState::new((self.context.node.id, epoch), followers, known, ends.log_end, now);
                 if state.unclean_epoch == Some(epoch) {
                     leader.mark_unclean_election();
                 }
                 leaders.insert(key, leader);
             }
             let leader = leaders.get_mut(&key).expect("the leader state exists or was just inserted");
-            self.replicas.wake(key, leader, || now);
+            self.wake(key, leader, || now);
             leader.set_followers(followers, now);
             leader.set_incarnations(|node| image.incarnation(node));
             leader.set_has_elr(state.holds_high_watermark());
             let min_isr = usize::from(entry.settings.min_insync_replicas).min(state.replication_factor());
             leader.set_isr(&state.isr, min_isr, now);
         }
-        if self.replicas.is_under_min_isr(key) {
-            self.fail_delayed_produces(key, AckError::NotEnoughReplicas);
+        if self.is_under_min_isr(key) {
+            self.purgatory.fail_delayed_produces(key, AckError::NotEnoughReplicas);
         }
         self.drive_replication(key);
     }
 
     /// Drops the leader state and fails waiting produce requests when this broker stops leading or hosting a partition.
     pub(in crate::node) fn stop_leading(&self, key: PartitionKey) {
-        self.replicas.leaders.borrow_mut().remove(&key);
-        self.fail_delayed_produces(key, AckError::NotLeader);
+        self.leaders.borrow_mut().remove(&key);
+        self.purgatory.fail_delayed_produces(key, AckError::NotLeader);
     }
 
     /// Schedules requests to the followers of a partition and advances its high watermark. Called on the leader
@@ -127,9 +131,9 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) fn drive_replication(self: &Rc<Self>, key: PartitionKey) {
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
         let (ready, advanced) = {
-            let mut leaders = self.replicas.leaders.borrow_mut();
+            let mut leaders = self.leaders.borrow_mut();
             let Some(leader) = leaders.get_mut(&key) else { return };
-            self.replicas.wake(key, leader, || self.monotonic());
+            self.wake(key, leader, || self.context.monotonic());
             leader.advance_log_end(ends.durable, ends.replicable);
             leader.set_log_start(ends.log_start);
             let ready = leader.ready_followers().map(|peer| (peer, leader.waits_for(peer.0)));
@@ -147,9 +151,9 @@ impl<R: Runtime> Core<R> {
     pub(in crate::node) async fn run_early_replication(self: Rc<Self>) {
         loop {
             let offered = self.shard.committer().replicable_signal().wait();
-            let work = self.begin_work();
+            let work = self.context.begin_work();
             self.shard.committer().take_replicable().into_iter().for_each(|key| self.drive_replication(key));
-            self.end_work(work).await;
+            self.context.end_work(work).await;
             offered.await;
         }
     }
@@ -158,22 +162,22 @@ impl<R: Runtime> Core<R> {
     /// its task is cancelled.
     pub(in crate::node) async fn run_isr_maintenance(self: Rc<Self>) {
         loop {
-            self.runtime.beat(TICK_INTERVAL).await;
-            if !self.replicas.has_followers() {
+            self.context.runtime.beat(TICK_INTERVAL).await;
+            if !self.has_followers() {
                 continue;
             }
-            self.expire_produces();
-            let (now, mut proposals, mut short_logs) = (self.monotonic(), Vec::new(), Vec::new());
-            let keys = self.replicas.take_due_partitions(now);
+            self.purgatory.expire_produces();
+            let (now, mut proposals, mut short_logs) = (self.context.monotonic(), Vec::new(), Vec::new());
+            let keys = self.take_due_partitions(now);
             for keys in keys.chunks(PARTITIONS_PER_YIELD) {
-                let work = self.begin_work();
+                let work = self.context.begin_work();
                 for &key in keys {
                     let Some(ends) = self.shard.replica_log().replica_offsets(key) else {
                         // The partition was deleted or moved off this core.
-                        self.replicas.leaders.borrow_mut().remove(&key);
+                        self.leaders.borrow_mut().remove(&key);
                         continue;
                     };
-                    if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&key) {
+                    if let Some(leader) = self.leaders.borrow_mut().get_mut(&key) {
                         self.shard.replica_log().set_replicated_end(
                             key,
                             leader.epoch(),
@@ -182,11 +186,11 @@ impl<R: Runtime> Core<R> {
                         // Set before the tick, so that no follower joins the ISR with records that were
                         // deleted since the last one.
                         leader.set_log_start(ends.log_start);
-                        let lag_max = self.node.settings.liveness.replica_lag_max;
-                        let proposal = leader.tick(now, lag_max, |node| self.replicas.is_slow(node, now));
+                        let lag_max = self.context.node.settings.liveness.replica_lag_max;
+                        let proposal = leader.tick(now, lag_max, |node| self.is_slow(node, now));
                         if let Some(isr) = proposal {
                             let mut change =
-                                IsrChange::new(self.catalog().image(), key, leader.epoch(), &isr);
+                                IsrChange::new(self.context.catalog().image(), key, leader.epoch(), &isr);
                             change.incomplete = leader.incomplete();
                             proposals.push(change);
                         }
@@ -195,31 +199,31 @@ impl<R: Runtime> Core<R> {
                         );
                     }
                     self.drive_replication(key);
-                    self.replicas.quiesce_or_requeue(key);
+                    self.quiesce_or_requeue(key);
                 }
-                self.end_work(work).await;
+                self.context.end_work(work).await;
             }
             if !short_logs.is_empty() {
-                self.runtime.spawn(self.clone().resolve_short_logs(short_logs));
+                self.context.runtime.spawn(self.clone().resolve_short_logs(short_logs));
             }
             if !proposals.is_empty() {
-                let core = self.clone();
-                self.runtime.spawn(async move { core.propose_isr_changes(proposals).await });
+                let replicas = self.clone();
+                self.context.runtime.spawn(async move { replicas.propose_isr_changes(proposals).await });
             }
         }
     }
 
     async fn propose_isr_changes(self: &Rc<Self>, proposals: Vec<IsrChange>) {
-        let (node, requested) = (self.node.id, proposals.clone());
+        let (node, requested) = (self.context.node.id, proposals.clone());
         // A joining follower holds back the high watermark until the quorum confirms that it is not in the ISR.
-        let changed = self.change_metadata_confirmed(ChangeCause::IsrUpdate, move |catalog| {
+        let changed = self.metadata.change_metadata_confirmed(ChangeCause::IsrUpdate, move |catalog| {
             (isr_records(catalog.image(), node, &requested), ())
         });
         let changed = changed.await;
         if let Err(error) = &changed {
             tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
         }
-        let (catalog, mut leaders) = (self.catalog(), self.replicas.leaders.borrow_mut());
+        let (catalog, mut leaders) = (self.context.catalog(), self.leaders.borrow_mut());
         for change in proposals {
             let Some(leader) =
                 leaders.get_mut(&change.key).filter(|leader| leader.epoch() == change.leader_epoch)
@@ -228,10 +232,52 @@ impl<R: Runtime> Core<R> {
             };
             // A request that was granted, or overtaken by another change, needs no backoff.
             if changed.is_ok() && !change.is_stale(catalog.image()) {
-                leader.reject_proposal(self.monotonic());
+                leader.reject_proposal(self.context.monotonic());
             } else {
                 leader.finish_proposal(changed.is_ok());
             }
         }
+    }
+
+    /// Flushes and checkpoints everything that was appended. Returns `false` if that fails, or if this core still
+    /// treats one of `topics` as relaxed.
+    pub(in crate::node) async fn flush_topics(self: Rc<Self>, topics: BTreeSet<TopicId>) -> bool {
+        let catalog = self.context.catalog();
+        topics.iter().filter_map(|id| catalog.topic_by_id(*id)).all(|entry| !entry.settings.is_relaxed())
+            && self.shard.until_durable(self.shard.journal().last_ticket()).await.is_ok()
+            && !self.context.is_stopping()
+            && matches!(self.shard.checkpointer().checkpoint_both().await, Ok(true))
+    }
+
+    /// This core's replicas that may have lost records to corruption.
+    pub(in crate::node) fn incomplete_partitions(&self) -> Vec<PartitionKey> {
+        let may_be_incomplete = |key: &PartitionKey| {
+            self.may_have_lost_records.get() || self.shard.replica_log().is_quarantined(*key)
+        };
+        let catalog = self.context.catalog();
+        let own = catalog.topics().flat_map(|entry| self.context.own_partitions(entry));
+        own.filter(may_be_incomplete).collect::<Vec<_>>()
+    }
+
+    pub(in crate::node) fn step_down(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
+        self.shard.replica_log().set_role(key, Role::Follower, epoch);
+        self.stop_leading(key);
+    }
+
+    /// Whether this core leads a partition: the metadata assigns it here, and the replica has not stepped down.
+    pub(in crate::node) fn leads(&self, key: PartitionKey, state: &Partition) -> bool {
+        self.context.node.leads(state)
+            && self.context.node.core_of(state) == self.context.id
+            && !self.has_stepped_down(key, state.leader_epoch)
+    }
+
+    /// Whether the local replica does not act as the leader of `epoch`, whatever the metadata says.
+    pub(in crate::node) fn has_stepped_down(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.shard.replica_log().follows(key, epoch)
+    }
+
+    /// Whether this core leads a partition and replicates it to followers.
+    pub(in crate::node) fn leads_followers(&self, key: PartitionKey) -> bool {
+        self.leaders.borrow().contains_key(&key)
     }
 }

@@ -9,20 +9,20 @@
 //! has closed or timed out, and on a new connection it refuses replication. A leader that was not replaced is uncertain
 //! only until that follower responds or leaves the ISR.
 
+use super::state::ReplicaManager;
 use crate::base::{LeaderEpoch, PartitionKey};
 use crate::io::Runtime;
 use crate::log::EpochEnd;
 use crate::log::producers::ProducerError;
-use crate::node::core::Core;
 use crate::shard::{AppendError, DeleteRecordsError, FetchError, PeekPosition, PeekResult};
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> ReplicaManager<R> {
     fn may_be_stale_leader(&self, key: PartitionKey) -> bool {
-        self.replicas.leaders.borrow().get(&key).is_some_and(|leader| !leader.is_leadership_confirmed())
+        self.leaders.borrow().get(&key).is_some_and(|leader| !leader.is_leadership_confirmed())
     }
 
     /// Replaces a sequence-gap error with `NotLeader` if this leader may be stale.
-    pub(in crate::node) fn client_append_error(&self, key: PartitionKey, error: AppendError) -> AppendError {
+    pub(super) fn client_append_error(&self, key: PartitionKey, error: AppendError) -> AppendError {
         let is_gap = matches!(error, AppendError::Producer(ProducerError::OutOfOrder { .. }));
         if is_gap && self.may_be_stale_leader(key) { AppendError::NotLeader } else { error }
     }

@@ -1,4 +1,4 @@
-//! The replication state of one core, as a leader and as a follower.
+//! The state of the partitions that one core leads, and of their replication streams.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -8,12 +8,16 @@ use std::time::Duration;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counts::PartitionCounts;
-use crate::base::{CoreId, Instant, NodeId, Offset, PartitionKey, Signal};
-use crate::replica::{
-    LeaderState, LentBuffers, RepairTracker, ReplicatePartition, ReplicateRequest, ReplicateResponse,
-    ReplicatedBytes,
-};
-use crate::shard::Ticket;
+use crate::base::{Instant, NodeId, Offset, PartitionKey, Signal};
+use crate::io::Runtime;
+use crate::metadata::Position;
+use crate::node::context::CoreContext;
+use crate::node::mailbox::message::CrossCoreAppend;
+use crate::node::peers::queues::{PeerCore, PeerRpc};
+use crate::node::purgatory::state::Purgatory;
+use crate::node::quorum::client::QuorumClient;
+use crate::replica::{LeaderState, LentBuffers, ReplicatedBytes};
+use crate::shard::Shard;
 
 /// How often quiesced partitions are checked too. Retention may have advanced a log start offset, or a broker's disk
 /// may have become slow, and neither event wakes a partition.
@@ -29,12 +33,14 @@ const SEGMENT_TRANSFERS_MAX: usize = 8;
 /// A partition loses its segment transfer slot after sending nothing for this long.
 const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A core of another broker.
-pub(crate) type PeerCore = (NodeId, CoreId);
-
-/// The replication state of one core.
-#[derive(Default)]
-pub struct ReplicationState {
+/// Decides the role of each of this core's replicas. As the leader it appends produced batches, streams them to the
+/// followers and maintains the ISR and the high watermark.
+pub struct ReplicaManager<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) peers: Rc<PeerRpc<R>>,
+    pub(super) metadata: Rc<QuorumClient<R>>,
+    pub(super) purgatory: Rc<Purgatory<R>>,
     /// The state of each partition that this core leads and that has followers.
     pub(super) leaders: RefCell<FxHashMap<PartitionKey, LeaderState>>,
     /// The partitions in `leaders` that are not quiesced.
@@ -45,21 +51,59 @@ pub struct ReplicationState {
     /// The pool buffers held by replication requests to all followers.
     pub(super) lent: LentBuffers,
     replicated_bytes: Cell<ReplicatedBytes>,
-    pub(super) inboxes: RefCell<BTreeMap<PeerCore, Rc<FollowerInbox>>>,
-    pub(super) repairs: RefCell<RepairTracker>,
-    /// Responses that wait for a journal commit, sorted by ticket.
-    pub(super) pending_responses: RefCell<VecDeque<(PeerCore, PendingReplicateResponse)>>,
-    /// The leader's high watermark for each local follower whose log ends below it.
-    lagging: RefCell<FxHashMap<PartitionKey, Offset>>,
     /// Recovery found journal corruption, so any partition on this core may have lost records.
-    pub(in crate::node) may_have_lost_records: Cell<bool>,
+    pub(super) may_have_lost_records: Cell<bool>,
     /// Brokers that reported a slow disk, each with the time at which the report expires.
     slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
     pub(super) counts: Cell<Option<PartitionCounts>>,
+    pub(super) throttles: Throttles,
+    /// Indexed by the sending core.
+    pub(super) blocked_appends: Vec<BlockedAppends>,
 }
 
-impl ReplicationState {
+impl<R: Runtime> ReplicaManager<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
+        metadata: &Rc<QuorumClient<R>>,
+        purgatory: &Rc<Purgatory<R>>,
+    ) -> Rc<Self> {
+        context.register(ReplicaManager {
+            context: context.clone(),
+            shard: shard.clone(),
+            peers: peers.clone(),
+            metadata: metadata.clone(),
+            purgatory: purgatory.clone(),
+            leaders: RefCell::default(),
+            active: RefCell::default(),
+            next_full_scan: Cell::default(),
+            streams: RefCell::default(),
+            lent: LentBuffers::default(),
+            replicated_bytes: Cell::default(),
+            may_have_lost_records: Cell::default(),
+            slow_brokers: RefCell::default(),
+            counts: Cell::default(),
+            throttles: Throttles::default(),
+            blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
+        })
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        for stream in self.streams.borrow().values() {
+            let bytes: usize = stream.in_flight.borrow().values().sum();
+            assert!(bytes == stream.in_flight_bytes.get(), "a stream miscounts its bytes in flight");
+            for queue in [&stream.in_sync, &stream.catching_up] {
+                assert!(
+                    queue.order.borrow().len() == queue.members.borrow().len(),
+                    "a partition is queued twice"
+                );
+            }
+        }
+    }
+
     /// Resumes periodic checks of a partition if it was quiesced. Call this before changing its leader state.
     pub(super) fn wake(&self, key: PartitionKey, leader: &mut LeaderState, now: impl FnOnce() -> Instant) {
         if leader.wake(now) {
@@ -67,7 +111,7 @@ impl ReplicationState {
         }
     }
 
-    /// Like [`ReplicationState::wake`], but looks up the leader state. Does nothing if this core is not the leader.
+    /// Like [`ReplicaManager::wake`], but looks up the leader state. Does nothing if this core is not the leader.
     pub(super) fn wake_partition(&self, key: PartitionKey, now: Instant) {
         if let Some(leader) = self.leaders.borrow_mut().get_mut(&key) {
             self.wake(key, leader, || now);
@@ -131,21 +175,6 @@ impl ReplicationState {
     #[must_use]
     pub fn has_followers(&self) -> bool {
         !self.leaders.borrow().is_empty()
-    }
-
-    /// Records the leader's high watermark for a local follower whose log ends at `end`, for lag reporting.
-    pub(super) fn record_lag(&self, key: PartitionKey, high_watermark: Offset, end: Offset) {
-        let mut lagging = self.lagging.borrow_mut();
-        if high_watermark > end {
-            lagging.insert(key, high_watermark);
-        } else if !lagging.is_empty() {
-            lagging.remove(&key);
-        }
-    }
-
-    /// How far a local follower whose log ends at `end` lags behind the last high watermark received from its leader.
-    pub(crate) fn lag(&self, key: PartitionKey, end: Offset) -> i64 {
-        self.lagging.borrow().get(&key).map_or(0, |high_watermark| (high_watermark.0 - end.0).max(0))
     }
 }
 
@@ -231,32 +260,28 @@ impl ReplicationStream {
     }
 }
 
-/// Replication requests from one core of another broker that wait to be applied. The leader's in-flight
-/// limit bounds the queues.
+/// Identifies a replication throttle.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum ThrottleSide {
+    /// This broker's limit on bytes sent.
+    Leader,
+    /// The given follower's limit on bytes received.
+    Follower(NodeId),
+}
+
+/// The state of the replication throttles on one core.
 #[derive(Default)]
-pub(super) struct FollowerInbox {
-    pub(super) waiting: RefCell<VecDeque<ReplicateRequest>>,
-    pub(super) changed: Signal,
-    /// Request entries that involve closed segments. They wait for disk I/O, so a separate task applies them without
-    /// blocking other partitions.
-    pub(super) deferred: RefCell<VecDeque<(PendingReplicateResponse, Vec<ReplicatePartition>)>>,
-    /// The number of deferred entries of each partition, including one being applied. Later entries of these partitions
-    /// are deferred too, which preserves their order.
-    pub(super) deferred_counts: RefCell<FxHashMap<PartitionKey, usize>>,
-    pub(super) deferred_added: Signal,
+pub(super) struct Throttles {
+    /// For each throttle, the earliest time of the next send and the rate used to compute it. Changing the rate cancels
+    /// the wait.
+    pub(super) next_send: RefCell<BTreeMap<ThrottleSide, (Instant, u64)>>,
+    /// The number of cores that share each throttle, cached for one metadata position.
+    pub(super) shares: RefCell<(Position, BTreeMap<ThrottleSide, usize>)>,
 }
 
-/// A replication response that is still being assembled or waits for a journal commit.
-pub(super) struct PendingReplicateResponse {
-    pub(super) response: ReplicateResponse,
-    /// The response is sent once this ticket is durable.
-    pub(super) ticket: Option<Ticket>,
-    pub(super) leader_offsets: Vec<LeaderOffsets>,
-}
-
-/// The leader's log start offset and high watermark, which the follower applies after its flush.
-pub(super) struct LeaderOffsets {
-    pub(super) key: PartitionKey,
-    pub(super) log_start: Offset,
-    pub(super) high_watermark: Offset,
+/// Appends from one other core that wait for capacity in the shard, in arrival order.
+#[derive(Default)]
+pub(super) struct BlockedAppends {
+    pub(super) queue: RefCell<VecDeque<CrossCoreAppend>>,
+    pub(super) added: Signal,
 }

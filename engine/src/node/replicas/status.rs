@@ -1,24 +1,22 @@
-//! Partition counts and metadata quorum status for metrics and admin pages.
+//! Reports on the local replicas: partition counts for metrics, and log states for elections.
 
 use std::rc::Rc;
 
 use super::counts::PartitionCounts;
-use crate::base::NodeId;
+use super::state::ReplicaManager;
+use crate::base::PartitionKey;
+use crate::controller::LogReport;
 use crate::io::Runtime;
 use crate::node::catalog::{Catalog, TopicEntry};
-use crate::node::core::Core;
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> ReplicaManager<R> {
     /// This core's partition counts. The first call scans all topics; after that, metadata changes update the counts
     /// incrementally.
     #[must_use]
     pub fn partition_counts(&self) -> PartitionCounts {
-        let counts = self
-            .replicas
-            .counts
-            .get()
-            .unwrap_or_else(|| self.count_topic_partitions(self.catalog().topics()));
-        self.replicas.counts.set(Some(counts));
+        let counts =
+            self.counts.get().unwrap_or_else(|| self.count_topic_partitions(self.context.catalog().topics()));
+        self.counts.set(Some(counts));
         counts
     }
 
@@ -27,8 +25,8 @@ impl<R: Runtime> Core<R> {
         let of = |one: &Catalog, other: &Catalog| {
             self.count_topic_partitions(one.topics_changed_from(Some(other)))
         };
-        let counts = self.replicas.counts.get();
-        self.replicas.counts.set(counts.map(|counts| counts.with_change(of(old, new), of(new, old))));
+        let counts = self.counts.get();
+        self.counts.set(counts.map(|counts| counts.with_change(of(old, new), of(new, old))));
     }
 
     fn count_topic_partitions<'a>(
@@ -38,8 +36,10 @@ impl<R: Runtime> Core<R> {
         let mut counts = PartitionCounts::default();
         for entry in topics {
             for partition in &entry.topic.partitions {
-                if self.node.has_replica(partition) && self.node.core_of(partition) == self.id {
-                    counts.add(partition, self.node.id, entry.settings.min_insync_replicas.into());
+                if self.context.node.has_replica(partition)
+                    && self.context.node.core_of(partition) == self.context.id
+                {
+                    counts.add(partition, self.context.node.id, entry.settings.min_insync_replicas.into());
                 }
                 counts.leaderless_anywhere += u64::from(partition.leader.is_none());
             }
@@ -47,15 +47,15 @@ impl<R: Runtime> Core<R> {
         counts
     }
 
-    /// Whether this broker believes that it is the active controller. Always false on cores other than core 0.
-    #[must_use]
-    pub fn leads_quorum(&self) -> bool {
-        self.control.as_ref().is_some_and(|control| control.leader() == Some(self.node.id))
-    }
-
-    /// The active controller and the quorum's voters, as known to this broker. `None` on cores other than core 0.
-    #[must_use]
-    pub fn quorum_members(&self) -> Option<(Option<NodeId>, Vec<NodeId>)> {
-        Some((self.control.as_ref()?.leader(), self.voter_nodes()))
+    pub(in crate::node) fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
+        let ends = self.shard.replica_log().replica_offsets(key)?;
+        Some(LogReport {
+            leader_epoch: self.shard.table().leader_epoch(key)?,
+            last_epoch: ends.last_epoch,
+            log_end: ends.log_end,
+            high_watermark: self.shard.replica_log().committed_end(key),
+            is_writable: !self.shard.replica_log().is_quarantined(key)
+                && !self.shard.replica_log().has_failed_file(key),
+        })
     }
 }

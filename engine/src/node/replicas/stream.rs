@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::state::{IN_FLIGHT_BYTES_MAX, PartitionQueue, PeerCore, ReplicationStream};
+use super::state::{IN_FLIGHT_BYTES_MAX, PartitionQueue, ReplicaManager, ReplicationStream};
 use crate::base::{LeaderEpoch, PartitionKey};
 use crate::io::{Disk, Runtime, Slice};
-use crate::node::cluster::rpc_message::RpcMessage;
-use crate::node::core::Core;
+use crate::node::peers::queues::PeerCore;
+use crate::node::peers::rpc_message::RpcMessage;
 use crate::peer::{OutboundMessage, PART_BYTES_MAX, PeerSendError, ProtocolVersions};
 use crate::replica::{
     ENTRY_HEADER_BYTES_MAX, LeaderState, ReplicateMode, ReplicatePartition, ReplicatePlan,
@@ -35,18 +35,18 @@ type Chunk<R> = <<R as Runtime>::Disk as Disk>::Chunk;
 /// A partition entry whose batches are still slices of pool buffers.
 type PooledEntry<R> = ReplicatePartition<SmallVec<[Slice<Chunk<R>>; 4]>>;
 
-impl<R: Runtime> Core<R> {
+impl<R: Runtime> ReplicaManager<R> {
     /// Returns the stream to a peer core, and starts it on first use.
     pub(super) fn replication_stream(self: &Rc<Self>, peer: PeerCore) -> Rc<ReplicationStream> {
-        if let Some(stream) = self.replicas.streams.borrow().get(&peer) {
+        if let Some(stream) = self.streams.borrow().get(&peer) {
             return stream.clone();
         }
         let stream = Rc::new(ReplicationStream::default());
         // Start at a random request ID, because a follower may still respond to this broker's previous incarnation.
-        stream.last_request_id.set(self.runtime.random_id().as_u64_pair().1 >> 1);
-        self.replicas.streams.borrow_mut().insert(peer, stream.clone());
-        self.connect_to_peer(peer);
-        self.runtime.spawn(self.clone().run_replication_stream(peer, stream.clone()));
+        stream.last_request_id.set(self.context.runtime.random_id().as_u64_pair().1 >> 1);
+        self.streams.borrow_mut().insert(peer, stream.clone());
+        self.peers.connect_to_peer(peer);
+        self.context.runtime.spawn(self.clone().run_replication_stream(peer, stream.clone()));
         stream
     }
 
@@ -54,7 +54,7 @@ impl<R: Runtime> Core<R> {
         let mut has_served_in_sync = false;
         while !self.peers.is_shut_down() {
             let changed = stream.changed.wait();
-            let (now, connection) = (self.monotonic(), self.peers.connection(peer));
+            let (now, connection) = (self.context.monotonic(), self.peers.connection(peer));
             let connections = (connection, self.peers.incoming_connection(peer));
             if stream.in_flight.borrow().is_empty() {
                 stream.last_progress.set(now);
@@ -68,16 +68,18 @@ impl<R: Runtime> Core<R> {
             }
             if connection == 0 {
                 // No connection was opened if the broker was missing from the metadata when the stream started.
-                self.connect_to_peer(peer);
+                self.peers.connect_to_peer(peer);
             }
             if connection == 0 || stream.in_flight_bytes.get() >= IN_FLIGHT_BYTES_MAX {
-                self.wait_at_most(POLL_INTERVAL, changed).await;
+                self.context.wait_at_most(POLL_INTERVAL, changed).await;
                 continue;
             }
             if stream.in_sync.is_empty() && !stream.may_catch_up() {
                 let is_idle = stream.in_flight.borrow().is_empty();
                 has_served_in_sync = true;
-                self.wait_at_most(if is_idle { IDLE_POLL_INTERVAL } else { POLL_INTERVAL }, changed).await;
+                self.context
+                    .wait_at_most(if is_idle { IDLE_POLL_INTERVAL } else { POLL_INTERVAL }, changed)
+                    .await;
                 continue;
             }
             let request_id = stream.last_request_id.get() + 1;
@@ -91,7 +93,7 @@ impl<R: Runtime> Core<R> {
                 continue;
             }
             stream.last_request_id.set(request_id);
-            self.replicas.add_replicated_bytes(request.batch_bytes());
+            self.add_replicated_bytes(request.batch_bytes());
             let (bytes, message) = (request.bytes(), request.finish());
             if self.send_replicate_request(peer, connection, message).await {
                 stream.in_flight.borrow_mut().insert(request_id, bytes);
@@ -99,10 +101,10 @@ impl<R: Runtime> Core<R> {
             } else {
                 // The entries already count as sent. Simulate a reconnect, so that their followers are probed again.
                 stream.connections.set((0, 0));
-                self.runtime.sleep(RETRY_INTERVAL).await;
+                self.context.runtime.sleep(RETRY_INTERVAL).await;
             }
             // Reads from memory never suspend, so yield to let the connection's task write the request.
-            self.end_work(self.begin_work()).await;
+            self.context.end_work(self.context.begin_work()).await;
         }
     }
 
@@ -117,7 +119,7 @@ impl<R: Runtime> Core<R> {
             match self.peers.send_to(peer, message.clone()) {
                 Ok(()) => return true,
                 Err(PeerSendError::QueueFull) if self.peers.connection(peer) == connection => {
-                    self.runtime.sleep(RETRY_INTERVAL).await;
+                    self.context.runtime.sleep(RETRY_INTERVAL).await;
                 }
                 Err(_) => return false,
             }
@@ -126,9 +128,9 @@ impl<R: Runtime> Core<R> {
 
     /// Probes every follower on a peer core again after the in-flight requests were lost.
     fn reprobe_followers(&self, peer: PeerCore, stream: &ReplicationStream) {
-        let now = self.monotonic();
-        for (key, leader) in self.replicas.leaders.borrow_mut().iter_mut() {
-            self.replicas.wake(*key, leader, || now);
+        let now = self.context.monotonic();
+        for (key, leader) in self.leaders.borrow_mut().iter_mut() {
+            self.wake(*key, leader, || now);
             leader.reprobe(peer);
             if leader.ready_followers().any(|ready| ready == peer) {
                 stream.enqueue(*key, leader.waits_for(peer.0));
@@ -146,7 +148,7 @@ impl<R: Runtime> Core<R> {
         queue: &PartitionQueue,
         request_id: u64,
     ) -> ReplicateRequestBuilder<Chunk<R>> {
-        let lent = (&self.replicas.lent, &stream.lent);
+        let lent = (&self.lent, &stream.lent);
         let mut request = ReplicateRequestBuilder::new(
             RpcMessage::begin_replicate(),
             request_id,
@@ -163,14 +165,14 @@ impl<R: Runtime> Core<R> {
             let planned = |leader: &LeaderState| {
                 Some((leader.epoch(), leader.next_request(peer.0)?, leader.is_in_sync(peer.0)))
             };
-            let planned = self.replicas.leaders.borrow().get(&key).and_then(planned);
+            let planned = self.leaders.borrow().get(&key).and_then(planned);
             let Some((epoch, plan, is_in_sync)) = planned else { continue };
             let closed = (sends_closed && plan.has_batches)
                 .then(|| self.shard.copier().copyable_segment_end(key, plan.from))
                 .flatten();
             // The next ISR maintenance tick queues a skipped partition again.
             if plan.has_batches && !is_in_sync && self.is_throttled(peer.0, key)
-                || !stream.try_admit(key, closed.is_some(), self.monotonic())
+                || !stream.try_admit(key, closed.is_some(), self.context.monotonic())
             {
                 continue;
             }
@@ -183,12 +185,8 @@ impl<R: Runtime> Core<R> {
             if !is_in_sync {
                 self.charge_throttles(peer.0, key, bytes);
             }
-            if let Some(leader) = self
-                .replicas
-                .leaders
-                .borrow()
-                .get(&key)
-                .filter(|leader| leader.next_request(peer.0).is_some())
+            if let Some(leader) =
+                self.leaders.borrow().get(&key).filter(|leader| leader.next_request(peer.0).is_some())
             {
                 stream.enqueue(key, leader.waits_for(peer.0));
             }
@@ -228,22 +226,28 @@ impl<R: Runtime> Core<R> {
                 Ok(fetched) => (next, records) = (fetched.next, fetched.slices),
                 // Retention has deleted the follower's next offset. A probe moves it to the new log start offset.
                 Err(FetchError::OutOfRange(_)) => {
-                    if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&key) {
-                        self.replicas.wake(key, leader, || self.monotonic());
+                    if let Some(leader) = self.leaders.borrow_mut().get_mut(&key) {
+                        self.wake(key, leader, || self.context.monotonic());
                         leader.reprobe(peer);
                     }
                     return None;
                 }
                 Err(error) => {
-                    if let Some(suppressed) = self.log_limiter.admit(self.monotonic()) {
-                        tracing::error!(suppressed, partition = %key, %error, "failed to read batches for a follower; it cannot catch up until the leader's log is readable");
+                    if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                        tracing::error!(
+                            suppressed,
+                            topic = self.context.topic_name(key),
+                            partition = %key,
+                            %error,
+                            "failed to read batches for a follower; it cannot catch up until the leader's log is readable"
+                        );
                     }
                     return None;
                 }
             }
         }
         let ends = self.shard.replica_log().replica_offsets(key)?;
-        let mut leaders = self.replicas.leaders.borrow_mut();
+        let mut leaders = self.leaders.borrow_mut();
         let leader = leaders.get_mut(&key).filter(|leader| leader.epoch() == epoch)?;
         leader.record_sent(peer.0, &plan, next);
         let mut tombstones = self.shard.replica_log().tombstones_from(key, plan.from);
@@ -272,16 +276,16 @@ impl<R: Runtime> Core<R> {
         peer: PeerCore,
         response: ReplicateResponse,
     ) {
-        let stream = self.replicas.streams.borrow().get(&peer).cloned();
+        let stream = self.streams.borrow().get(&peer).cloned();
         let Some(stream) = stream else { return };
         let Some(bytes) = stream.in_flight.borrow_mut().remove(&response.request_id) else { return };
         stream.in_flight_bytes.set(stream.in_flight_bytes.get() - bytes);
-        let now = self.monotonic();
+        let now = self.context.monotonic();
         stream.last_progress.set(now);
         for entry in response.partitions {
             let Some(ends) = self.shard.replica_log().replica_offsets(entry.key) else { continue };
-            if let Some(leader) = self.replicas.leaders.borrow_mut().get_mut(&entry.key) {
-                self.replicas.wake(entry.key, leader, || now);
+            if let Some(leader) = self.leaders.borrow_mut().get_mut(&entry.key) {
+                self.wake(entry.key, leader, || now);
                 let common = |last, end| self.shard.replica_log().common_end(entry.key, last, end);
                 leader.handle_response(peer.0, (entry.attempt, entry.result), common, ends.log_start, now);
                 // A follower that fell back counts at once; progress can wait for the periodic check.

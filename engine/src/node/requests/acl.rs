@@ -2,8 +2,8 @@
 
 use wire::ErrorCode;
 
-use super::errors::ApiError;
 use crate::metadata::{Acl, CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
+use crate::node::errors::ApiError;
 use crate::security::Hosts;
 
 const ANY: i8 = 1;

@@ -4,10 +4,12 @@ use wire::ErrorCode;
 use wire::add_offsets_to_txn::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::{group, internal_topics, transaction};
+use super::{group, internal_topics};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::OFFSETS_TOPIC;
+use crate::node::errors;
+use crate::node::transactions::error_codes;
 use crate::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 
 /// The first version that supports PRODUCER_FENCED.
@@ -27,7 +29,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let error_code = match added {
         Ok(()) => ErrorCode::None,
-        Err(code) => transaction::downgrade_fenced(code, version, VERSION_WITH_FENCED),
+        Err(code) => error_codes::downgrade_fenced(code, version, VERSION_WITH_FENCED),
     };
     call.respond(&Response { error_code, ..Response::default() });
     Ok(())
@@ -41,15 +43,16 @@ async fn add<R: Runtime>(
 ) -> Result<(), ErrorCode> {
     internal_topics::create_if_missing(call.core, OFFSETS_TOPIC).await?;
     let partition =
-        group::partition_of_group(&call.core.catalog(), group_id).map_err(group::from_unavailable)?.0;
+        group::partition_of_group(&call.core.catalog(), group_id).map_err(errors::from_unavailable)?.0;
     let partitions = vec![(OFFSETS_TOPIC.to_owned(), partition)];
     let command = TxnRequest {
         transactional_id: id.to_owned(),
         operation: TxnOperation::AddPartitions { producer, partitions, bump_epoch: false },
     };
     call.core
+        .transactions
         .call_txn_coordinator(command)
         .await
         .map(|_| ())
-        .map_err(|refusal| transaction::from_failure(&refusal))
+        .map_err(|refusal| error_codes::from_failure(&refusal))
 }

@@ -9,10 +9,11 @@ use wire::add_partitions_to_txn::{
 };
 
 use super::call::{ApiCall, RequestError};
-use super::{partition_lookup, transaction};
+use super::partition_lookup;
 use crate::io::Runtime;
 use crate::metadata::Operation;
-use crate::node::cluster::rpc_message::VerifyTxnRequest;
+use crate::node::peers::rpc_message::VerifyTxnRequest;
+use crate::node::transactions::error_codes;
 use crate::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 
 /// The first version that is reserved for brokers and batches several transactions.
@@ -81,6 +82,7 @@ async fn add<'a, R: Runtime>(
         let (transactional_id, count) = (transactional_id.to_owned(), partitions.len());
         if verify_only {
             call.core
+                .transactions
                 .confirm_partitions_locally(VerifyTxnRequest {
                     transactional_id,
                     producer,
@@ -92,8 +94,9 @@ async fn add<'a, R: Runtime>(
         } else {
             let bumps = call.version() >= VERSION_WITH_EPOCH_BUMP;
             let operation = TxnOperation::AddPartitions { producer, partitions, bump_epoch: bumps };
-            let added = call.core.call_txn_coordinator(TxnRequest { transactional_id, operation }).await;
-            vec![added.map_or_else(|refusal| transaction::from_failure(&refusal), |_| ErrorCode::None); count]
+            let added =
+                call.core.transactions.call_txn_coordinator(TxnRequest { transactional_id, operation }).await;
+            vec![added.map_or_else(|refusal| error_codes::from_failure(&refusal), |_| ErrorCode::None); count]
         }
     } else {
         let code = |partition| match exists(partition) {
@@ -103,7 +106,7 @@ async fn add<'a, R: Runtime>(
         all().map(|partition| topic_denial(partition.0).unwrap_or_else(|| code(partition))).collect()
     };
     let mut codes =
-        codes.drain(..).map(|code| transaction::downgrade_fenced(code, call.version(), VERSION_WITH_FENCED));
+        codes.drain(..).map(|code| error_codes::downgrade_fenced(code, call.version(), VERSION_WITH_FENCED));
     let mut result = |partition_index: i32| PartitionResult {
         partition_index,
         partition_error_code: codes.next().expect("one error code per partition"),

@@ -4,13 +4,13 @@ use wire::ErrorCode;
 use wire::add_raft_voter::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
-use super::errors::error_fields;
 use super::raft_voters::change_voters;
 use crate::base::NodeId;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ReplicaKey};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors;
+use crate::node::errors::error_fields;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;

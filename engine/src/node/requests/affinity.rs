@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use super::fetch_session_mode::FetchSessionMode;
 use crate::base::{CoreId, Instant};
 use crate::node::connection::slots::ConnectionSlot;
+use crate::node::fetch::plan::FetchSessionMode;
 
 /// A sessionless consumer migrates after this many consecutive fetches from the same core. A consumer that opens a
 /// session has a stable assignment and migrates immediately.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::alter_client_quotas::{Entry, EntryResult, Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use super::quota_entity;
 use crate::io::Runtime;
 use crate::metadata::{Amount, MetadataRecord, Operation, QuotaEntity};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::security::check_amount;
 
 /// An entity with the quota keys and values to set on it. A value of `None` removes the quota.
@@ -39,7 +39,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     });
     let changes: Vec<QuotaChange> = outcomes.iter().flatten().cloned().collect();
     if !request.validate_only && !changes.is_empty() {
-        let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
             let existing = catalog.image().quotas();
             let records = changes.iter().flat_map(|(entity, ops)| {
                 ops.iter().filter_map(move |(name, value)| {

@@ -8,10 +8,10 @@ use wire::alter_configs::{Config, Request, Resource, ResourceResult, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::config_resource::{alter, authorize, resolve_target};
-use super::errors::{ApiError, error_fields};
 use crate::controller::{AlterTarget, Alteration};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors::{ApiError, error_fields};
 use crate::node::process::Node;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {

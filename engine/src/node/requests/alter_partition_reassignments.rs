@@ -9,8 +9,6 @@ use wire::ErrorCode;
 use wire::alter_partition_reassignments::{Partition, PartitionResult, Request, Response, TopicResult};
 
 use super::call::{ApiCall, RequestError, RequestPacer};
-use super::errors;
-use super::errors::{ApiError, error_fields};
 use super::partition_lookup;
 use crate::base::NodeId;
 use crate::controller::{ControllerContext, ReassignPartition, reassign};
@@ -18,7 +16,9 @@ use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors;
+use crate::node::errors::{ApiError, error_fields};
+use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::view::ListenerView;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -75,12 +75,14 @@ async fn move_to_brokers<R: Runtime>(
     }
     let (cores, count) = (call.core.node.cores, reassignments.len());
     let may_resize = request.allow_replication_factor_change;
-    let change =
-        call.core.change_metadata_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
+    let change = call.core.metadata.change_metadata_within(
+        ChangeTimeout::from_millis(request.timeout_ms),
+        move |catalog| {
             let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
             let decision = reassign(context, &reassignments, may_resize);
             (decision.records, decision.replies)
-        });
+        },
+    );
     match change.await {
         Ok(replies) => {
             replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
@@ -120,7 +122,7 @@ async fn move_to_core<R: Runtime>(
     })?;
     let owner = core.node.core_of(state);
     let Some(replicas) = &requested.replicas else {
-        let cancelled = core.call(owner, move |core| async move { core.cancel_move(key) }).await;
+        let cancelled = core.call(owner, move |core| async move { core.mover.cancel_move(key) }).await;
         let message = || (ErrorCode::NoReassignmentInProgress, "no reassignment is in progress".to_owned());
         return if cancelled { Ok(()) } else { Err(message()) };
     };
@@ -129,6 +131,6 @@ async fn move_to_core<R: Runtime>(
         let message = "specify exactly one core of this broker, as listed by DescribeCluster".to_owned();
         return Err((ErrorCode::InvalidReplicaAssignment, message));
     };
-    core.call(owner, move |core| async move { core.move_partition(key, to) }).await;
+    core.call(owner, move |core| async move { core.mover.move_partition(key, to) }).await;
     Ok(())
 }

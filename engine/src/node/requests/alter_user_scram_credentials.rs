@@ -9,10 +9,10 @@ use wire::ErrorCode;
 use wire::alter_user_scram_credentials::{Request, Response, Upsertion, UserResult};
 
 use super::call::{ApiCall, RequestError};
-use super::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use crate::io::Runtime;
 use crate::metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// The maximum length of a user name, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
@@ -87,7 +87,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let names: Vec<&str> = users.keys().copied().collect();
     let requested: Vec<Result<Vec<CredentialChange>, ApiError>> = users.into_values().collect();
     let (count, per_user) = (requested.len(), requested);
-    let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         let existing = catalog.image().credentials();
         let outcomes: Vec<Result<(), ApiError>> =
             per_user.iter().map(|user_changes| check_deletions(existing, user_changes)).collect();

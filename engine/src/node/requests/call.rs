@@ -7,7 +7,6 @@ use std::rc::Rc;
 use wire::{DecodeError, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::affinity::ConnectionAffinity;
-use super::fetch_plan::FetchScratch;
 use super::permit::Permit;
 use super::throttle::Throttle;
 use crate::io::Runtime;
@@ -15,6 +14,7 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
+use crate::node::fetch::plan::FetchScratch;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, ITEMS_PER_YIELD};
 use crate::node::measure::counters::CloseReason;
 use crate::node::view::ListenerView;

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_GROUP, RESOURCE_TOPIC};
 
-use super::errors;
-use super::errors::ApiError;
 use super::permit::Permit;
 use crate::base::NodeId;
 use crate::controller::{AlterConfigs, AlterTarget, Alteration, ControllerContext, alter_configs};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::errors::ApiError;
 use crate::node::process::Node;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// Resolves the resource whose settings are to be altered.
 pub(crate) fn resolve_target(resource_type: i8, name: &str, node: &Node) -> Result<AlterTarget, ApiError> {
@@ -73,7 +73,7 @@ pub(crate) async fn alter<R: Runtime>(
         .map(|(target, alteration)| AlterConfigs { target: target.clone(), alteration: alteration.clone() })
         .collect();
     let (cores, count) = (core.node.cores, valid.len());
-    let change = core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let change = core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = alter_configs(context, &valid, validate_only);
         (decision.records, decision.replies)

@@ -18,6 +18,7 @@ use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::Catalog;
 use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 /// The member type code for the classic protocol.
@@ -72,7 +73,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 let text = format!("Group {name} is not a consumer group.");
                 failed(ErrorCode::GroupIdNotFound, Some(Cow::Owned(text)))
             }
-            Err(unready) => failed(group::from_unavailable(unready), None),
+            Err(unready) => failed(errors::from_unavailable(unready), None),
         };
         if !group.error_code.is_err() {
             let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
@@ -98,7 +99,8 @@ async fn describe<R: Runtime>(
 ) -> Result<Option<DescribedConsumerGroup>, CoordinatorNotReady> {
     let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
-    core.call(owner, move |core| async move { core.describe_local_consumer_group(partition, &name) }).await
+    core.call(owner, move |core| async move { core.groups.describe_local_consumer_group(partition, &name) })
+        .await
 }
 
 fn to_wire(described: DescribedConsumerGroup, catalog: &Catalog) -> DescribedGroup<'static> {

@@ -13,6 +13,7 @@ use crate::base::{PartitionKey, TopicId};
 use crate::group::{Answer, Ask, ConsumerHeartbeatAsk};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -71,7 +72,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             ..Response::default()
         },
         Err(refusal) => Response {
-            error_code: group::from_group_error(refusal.error),
+            error_code: errors::from_group_error(refusal.error),
             error_message: Some(refusal.text).filter(|t| !t.is_empty()).map(Cow::Owned),
             ..Response::default()
         },

@@ -6,11 +6,11 @@ use wire::create_acls::{CreationResult, Request, Response};
 use super::acl::parse_creation;
 use super::call::{ApiCall, RequestError};
 use super::describe_acls::NO_AUTHORIZER;
-use super::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
+use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// The maximum number of ACLs in a cluster, well above practical needs. It bounds memory: an authorization check
 /// examines only the ACLs for one name, but every core stores all of them.
@@ -28,7 +28,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         request.creations.iter().map(|new| authorized.clone().and_then(|()| parse_creation(new))).collect();
     let valid: Vec<Acl> = outcomes.iter().flatten().cloned().collect();
     if !valid.is_empty() {
-        let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
             let existing = catalog.image().acls();
             if existing.len() + valid.len() > ACLS_MAX {
                 let message = format!("the request would exceed the limit of {ACLS_MAX} ACLs per cluster");

@@ -7,11 +7,11 @@ use wire::create_delegation_token::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::delegation::{check_token_access, split_principal, token_error_code};
-use super::errors::from_control_error;
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors::from_control_error;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::security::{TokenWish, add_token};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -61,12 +61,13 @@ async fn create<R: Runtime>(call: &ApiCall<'_, R>, spec: TokenWish) -> Result<Re
         Arc::new(core.runtime.aside(move || spec.issue(&settings, now_ms)).await)
     };
     let new = token.clone();
-    let added = core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
-        match add_token(catalog.image().tokens(), &new) {
-            Ok(records) => (records, Ok(())),
-            Err(refusal) => (Vec::new(), Err(token_error_code(refusal))),
-        }
-    });
+    let added =
+        core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+            match add_token(catalog.image().tokens(), &new) {
+                Ok(records) => (records, Ok(())),
+                Err(refusal) => (Vec::new(), Err(token_error_code(refusal))),
+            }
+        });
     added.await.map_err(|error| from_control_error(&error).0)??;
     call.audit_change("created a delegation token", [format!("{} of {}", token.id, token.owner)]);
     Ok(Response {

@@ -6,15 +6,15 @@ use wire::ErrorCode;
 use wire::create_partitions::{Request, Response, Topic, TopicResult};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
-use super::errors::{ApiError, error_fields};
 use crate::base::NodeId;
 use crate::controller::{ControllerContext, NewPartitions, add_partitions};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::INTERNAL_TOPICS;
+use crate::node::errors;
+use crate::node::errors::{ApiError, error_fields};
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -43,7 +43,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         vec![Err(api_error); expansions.len()]
     } else {
         let (cores, validate_only, count) = (call.core.node.cores, request.validate_only, expansions.len());
-        let change = call.core.change_metadata_within(
+        let change = call.core.metadata.change_metadata_within(
             ChangeTimeout::from_millis(request.timeout_ms),
             move |catalog| {
                 let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };

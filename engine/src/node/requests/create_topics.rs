@@ -8,7 +8,6 @@ use wire::ErrorCode;
 use wire::create_topics::{Request, Response, Topic, TopicConfigResult, TopicResult};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
 use crate::base::NodeId;
 use crate::config::topic;
 use crate::controller::{
@@ -16,10 +15,11 @@ use crate::controller::{
 };
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
-use crate::node::control::ControlError;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::error::ControlError;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -101,14 +101,15 @@ pub(crate) async fn create<R: Runtime>(
 ) -> Result<Vec<Result<CreatedTopic, ItemRefused>>, ControlError> {
     let cores = core.node.cores;
     let ids: Vec<Uuid> = new_topics.iter().map(|_| core.runtime.random_id()).collect();
-    core.change_metadata_within(timeout, move |catalog| {
-        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-        let mut ids = ids.iter().copied();
-        let new_id = || ids.next().expect("one ID per topic");
-        let decision = create_topics(context, &new_topics, validate_only, new_id);
-        (decision.records, decision.replies)
-    })
-    .await
+    core.metadata
+        .change_metadata_within(timeout, move |catalog| {
+            let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
+            let mut ids = ids.iter().copied();
+            let new_id = || ids.next().expect("one ID per topic");
+            let decision = create_topics(context, &new_topics, validate_only, new_id);
+            (decision.records, decision.replies)
+        })
+        .await
 }
 
 fn parse_topic(topic: &Topic<'_>) -> CreateTopic {

@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 
 use super::call::ApiCall;
-use super::errors::from_control_error;
 use crate::config::DelegationSettings;
 use crate::io::Runtime;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors::from_control_error;
+use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::security::{TokenChange, TokenRefusal};
 
 /// Checks that the client may use the token APIs and returns the token settings. The client must be authenticated,
@@ -45,7 +45,7 @@ pub(super) async fn change_expiry<R: Runtime>(
 ) -> Result<i64, ErrorCode> {
     let (settings, principal) = (check_token_access(call)?.clone(), call.session.caller.principal.clone());
     let (fingerprint, now_ms) = (auth::delegation::fingerprint(hmac), call.core.now().wall.0);
-    let changed = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let changed = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         match change.decide(catalog.image().tokens(), (&principal, &fingerprint), &settings, now_ms) {
             Ok((record, token)) => (vec![record], Ok(token)),
             Err(refusal) => (Vec::new(), Err(token_error_code(refusal))),

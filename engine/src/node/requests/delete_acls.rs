@@ -9,11 +9,11 @@ use wire::delete_acls::{FilterResult, MatchingAcl, Request, Response};
 use super::acl::{AclFilter, permission};
 use super::call::{ApiCall, RequestError};
 use super::describe_acls::NO_AUTHORIZER;
-use super::errors::{ApiError, authorization_failure, from_control_error};
 use crate::io::Runtime;
 use crate::metadata::{Acl, MetadataRecord, Operation};
+use crate::node::errors::{ApiError, authorization_failure, from_control_error};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// The maximum number of ACLs that one request may delete, as in Kafka.
 const DELETED_MAX: usize = 10_000;
@@ -43,7 +43,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let filters: Vec<Result<AclFilter, ApiError>> =
         request.filters.iter().map(|requested| authorized.clone().and_then(|()| filter(requested))).collect();
     let requested = filters.clone();
-    let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         let existing = catalog.image().acls();
         let (mut comparisons, mut matches) = (0, 0);
         let found = |filter: &Result<AclFilter, ApiError>| -> Result<Vec<Acl>, ApiError> {

@@ -10,6 +10,7 @@ use super::group;
 use crate::group::{Answer, Ask};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -27,7 +28,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             Err(code) => Err(code),
         };
         let error_code = match outcome {
-            Ok(Answer::Delete(result)) => group::error_code(result),
+            Ok(Answer::Delete(result)) => errors::from_group_result(result),
             Ok(other) => unreachable!("unexpected coordinator response to DeleteGroups: {other:?}"),
             Err(code) => code,
         };

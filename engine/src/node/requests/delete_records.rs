@@ -9,13 +9,14 @@ use wire::ErrorCode;
 use wire::delete_records::{Partition, PartitionResult, Request, Response, Topic, TopicResult};
 
 use super::call::{ApiCall, RequestError, RequestPacer};
-use super::{errors, partition_lookup};
+use super::partition_lookup;
 use crate::base::{CoreId, Offset};
 use crate::config::Cleanup;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::shard::DeleteRecords;
 
 /// The special offset that deletes all records below the high watermark.
@@ -60,8 +61,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
     }
     for (core, (deletions, positions)) in per_core {
-        let delete =
-            move |core: Rc<Core<R>>| async move { core.delete_records_on_isr(&deletions, timeout).await };
+        let delete = move |core: Rc<Core<R>>| async move {
+            core.replicas.delete_records_on_isr(&deletions, timeout).await
+        };
         let outcomes = call.core.call(core, delete).await;
         for ((topic, partition), outcome) in positions.into_iter().zip(outcomes) {
             let result = &mut topics[topic].partitions[partition];

@@ -7,7 +7,6 @@ use wire::ErrorCode;
 use wire::delete_topics::{Request, Response, TopicResult};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
 use super::permit::Permit;
 use crate::base::TopicId;
 use crate::controller::{ControllerContext, DeleteTopic, delete_topics, split_duplicates};
@@ -15,8 +14,9 @@ use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// The first version that can identify topics by ID.
 const VERSION_WITH_IDS: i16 = 6;
@@ -107,7 +107,7 @@ async fn delete<R: Runtime>(
     timeout: ChangeTimeout,
 ) -> Vec<TopicResult<'static>> {
     let (deletions, cores) = (requested.to_vec(), core.node.cores);
-    let change = core.change_metadata_within(timeout, move |catalog| {
+    let change = core.metadata.change_metadata_within(timeout, move |catalog| {
         let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = delete_topics(context, &deletions);
         (decision.records, decision.replies)

@@ -7,9 +7,10 @@ use wire::describe_acls::{Acl, Request, Resource, Response};
 
 use super::acl::{AclFilter, permission};
 use super::call::{ApiCall, RequestError};
-use super::errors;
 use crate::io::Runtime;
-use crate::metadata::{self, Operation};
+use crate::metadata;
+use crate::metadata::Operation;
+use crate::node::errors;
 
 /// The error message of the ACL APIs when authorization is disabled. It copies Kafka's text, which tools match on.
 pub(crate) const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker";

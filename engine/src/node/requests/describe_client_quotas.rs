@@ -9,10 +9,10 @@ use wire::describe_client_quotas::{
 };
 
 use super::call::{ApiCall, RequestError};
-use super::errors::{ApiError, authorization_failure};
 use super::quota_entity;
 use crate::io::Runtime;
 use crate::metadata::{Amount, Operation, QuotaEntity, Quoted};
+use crate::node::errors::{ApiError, authorization_failure};
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;

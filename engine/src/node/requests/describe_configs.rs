@@ -11,13 +11,13 @@ use wire::describe_configs::{
 
 use super::call::{ApiCall, RequestError};
 use super::config_resource::{authorize, check_broker, unsupported};
-use super::errors::ApiError;
 use crate::config::{Described, own_group, topic};
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
 use crate::metadata::{ConfigResource, Operation};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::errors::ApiError;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 /// Once the settings in a response use this much memory, the remaining resources get an error. This fits more than

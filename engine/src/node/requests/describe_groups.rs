@@ -14,6 +14,7 @@ use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -46,7 +47,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 to_wire(described)
             }
             Ok(None) => missing(name, version),
-            Err(unready) => failed(group::from_unavailable(unready)),
+            Err(unready) => failed(errors::from_unavailable(unready)),
         };
         if !group.error_code.is_err() {
             let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
@@ -65,7 +66,7 @@ async fn describe<R: Runtime>(
 ) -> Result<Option<Described>, CoordinatorNotReady> {
     let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
-    core.call(owner, move |core| async move { core.describe_local_group(partition, &name) }).await
+    core.call(owner, move |core| async move { core.groups.describe_local_group(partition, &name) }).await
 }
 
 /// Describes an unknown group as `Dead`. From version 6 it also gets GROUP_ID_NOT_FOUND (KIP-1043).

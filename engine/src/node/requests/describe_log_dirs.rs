@@ -103,7 +103,7 @@ fn measure<R: Runtime>(
             .shard
             .replica_log()
             .replica_offsets(key)
-            .map_or(0, |ends| core.replicas.lag(key, ends.log_end));
+            .map_or(0, |ends| core.follower.lag(key, ends.log_end));
         (position, core.shard.table().log_bytes(key).unwrap_or(0), lag)
     };
     (positions.iter().map(measure_partition).collect(), core.shard.is_offline())

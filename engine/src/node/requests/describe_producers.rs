@@ -7,11 +7,12 @@ use wire::ErrorCode;
 use wire::describe_producers::{PartitionResult, ProducerState, Request, Response, TopicResult};
 
 use super::call::{ApiCall, RequestError};
-use super::{errors, partition_lookup};
+use super::partition_lookup;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::limits::PRODUCERS_PER_RESPONSE_MAX;
 use crate::shard::ProducerView;
 

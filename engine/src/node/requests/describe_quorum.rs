@@ -12,8 +12,8 @@ use super::call::{ApiCall, RequestError};
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Operation;
-use crate::node::cluster::rpc_message::QuorumDescription;
 use crate::node::core::Core;
+use crate::node::peers::rpc_message::QuorumDescription;
 
 /// Kafka's name for the single-partition metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -25,7 +25,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    let query = |core: Rc<Core<R>>| core.describe_quorum();
+    let query = |core: Rc<Core<R>>| core.quorum().clone().describe_quorum();
     let quorum = call.core.clone().call(CoreId(0), query).await;
     let (catalog, node) = (call.core.catalog(), &call.core.node);
     let now = call.core.runtime.now().wall.0;

@@ -6,10 +6,10 @@ use wire::ErrorCode;
 use wire::describe_transactions::{Request, Response, Topic, TransactionState};
 
 use super::call::{ApiCall, RequestError, RequestPacer};
-use super::group;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::TRANSACTIONS_TOPIC;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::txn::Transaction;
 
@@ -48,9 +48,11 @@ async fn describe<R: Runtime>(call: &ApiCall<'_, R>, id: &str) -> Result<Transac
         return Err(ErrorCode::TransactionalIdNotFound);
     }
     let name = id.to_owned();
-    let lookup =
-        call.core.inspect_txn_coordinator(id, move |coordinator| coordinator.describe(&name).cloned());
-    lookup.await.map_err(group::from_unavailable)?.1.ok_or(ErrorCode::TransactionalIdNotFound)
+    let lookup = call
+        .core
+        .transactions
+        .inspect_txn_coordinator(id, move |coordinator| coordinator.describe(&name).cloned());
+    lookup.await.map_err(errors::from_unavailable)?.1.ok_or(ErrorCode::TransactionalIdNotFound)
 }
 
 fn state(transaction: &Transaction) -> TransactionState<'static> {

@@ -8,9 +8,9 @@ use wire::ErrorCode;
 use wire::describe_user_scram_credentials::{CredentialInfo, Request, Response, UserResult};
 
 use super::call::{ApiCall, RequestError};
-use super::errors::{authorization_failure, error_fields};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors::{authorization_failure, error_fields};
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {

@@ -12,15 +12,16 @@ use wire::ErrorCode;
 use wire::elect_leaders::{PartitionResult, Request, Response, TopicResult};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
-use super::errors::{ApiError, error_fields};
 use crate::base::CoreId;
-use crate::controller::{self, ControllerContext, elect_preferred};
+use crate::controller;
+use crate::controller::{ControllerContext, elect_preferred};
 use crate::io::Runtime;
 use crate::metadata::{Operation, Topic};
-use crate::node::control::ControlError;
 use crate::node::core::Core;
-use crate::node::requested_change::{ChangeTimeout, run_within};
+use crate::node::errors;
+use crate::node::errors::{ApiError, error_fields};
+use crate::node::quorum::error::ControlError;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -65,8 +66,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let timeout = ChangeTimeout::from_millis(request.timeout_ms);
     let decided = match request.election_type {
         UNCLEAN => {
-            let elect = move |core: Rc<Core<R>>, deadline| core.elect_unclean_on_request(requested, deadline);
-            call.core.call(CoreId(0), move |core| run_within(core, timeout, elect)).await
+            let run = move |core: Rc<Core<R>>| async move {
+                let elect =
+                    |deadline| core.controller().clone().elect_unclean_on_request(requested, deadline);
+                core.quorum().run_within(timeout, elect).await
+            };
+            call.core.call(CoreId(0), run).await
         }
         _ => elect(&call, requested, timeout).await,
     };
@@ -103,7 +108,7 @@ async fn elect<R: Runtime>(
     timeout: ChangeTimeout,
 ) -> Result<Vec<Result<(), controller::ControllerError>>, ControlError> {
     let cores = call.core.node.cores;
-    let change = call.core.change_metadata_within(timeout, move |catalog| {
+    let change = call.core.metadata.change_metadata_within(timeout, move |catalog| {
         let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
         let decision = elect_preferred(context, &requested);
         (decision.records, decision.replies)

@@ -4,9 +4,9 @@
 use wire::end_txn::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::transaction;
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::transactions::error_codes;
 use crate::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 
 /// The first version that supports PRODUCER_FENCED.
@@ -29,14 +29,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         new_producer_id: None,
     };
     let command = TxnRequest { transactional_id: request.transactional_id.to_owned(), operation };
-    let response = match call.core.call_txn_coordinator(command).await {
+    let response = match call.core.transactions.call_txn_coordinator(command).await {
         Ok(ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch }) => {
             Response { producer_id, producer_epoch, ..Response::default() }
         }
         Err(refusal) => {
-            let code = transaction::from_failure(&refusal);
+            let code = error_codes::from_failure(&refusal);
             Response {
-                error_code: transaction::downgrade_fenced(code, version, VERSION_WITH_FENCED),
+                error_code: error_codes::downgrade_fenced(code, version, VERSION_WITH_FENCED),
                 ..Response::default()
             }
         }

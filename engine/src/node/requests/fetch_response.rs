@@ -9,15 +9,16 @@ use wire::fetch::{
 use wire::{ApiKey, ErrorCode, LeaderIdAndEpoch, NodeEndpoint, Records, ResponseHeader, Writer};
 
 use super::call::ApiCall;
-use super::fetch_plan::{FetchScratch, FetchTarget};
-use super::fetch_session_mode::FetchSessionMode;
-use super::{errors, fetch_session};
+use super::fetch_session;
 use crate::base::Instant;
 use crate::fetch::{Session, SessionError, TopicRef};
 use crate::io::Runtime;
 use crate::log::index::AbortedTxn;
 use crate::node::connection::leases::ResponseLeases;
 use crate::node::connection::reply::Reply;
+use crate::node::errors;
+use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
+use crate::node::fetch::target::FetchTarget;
 use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::view::NodeAddress;
 use crate::security::Quota;

@@ -7,14 +7,18 @@ use std::rc::Rc;
 
 use wire::fetch::Request;
 
-use super::fetch_plan;
-use super::fetch_plan::{FetchTarget, fetch_params};
 use super::fetch_reader::FetchReader;
-use super::fetch_session_mode::{FetchSessionMode, VERSION_WITH_IDS};
+use super::fetch_resolve;
+use super::fetch_resolve::fetch_params;
 use crate::base::{Instant, TopicId};
 use crate::fetch::{Outcome, SessionError, TopicRef};
 use crate::io::Runtime;
 use crate::node::core::Core;
+use crate::node::fetch::plan::FetchSessionMode;
+use crate::node::fetch::target::FetchTarget;
+
+/// The first Fetch version that identifies topics by ID.
+pub(crate) const VERSION_WITH_IDS: i16 = 13;
 
 /// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
@@ -38,7 +42,7 @@ pub(crate) fn begin<R: Runtime>(
         if id != 0 {
             core.close_fetch_session(id);
         }
-        fetch_plan::resolve(core, &catalog, version, reader, request, targets);
+        fetch_resolve::resolve(core, &catalog, version, reader, request, targets);
         return Ok(if epoch == INITIAL_EPOCH {
             FetchSessionMode::NewSession
         } else {
@@ -57,7 +61,7 @@ pub(crate) fn begin<R: Runtime>(
     let mut sessions = core.fetch_sessions.borrow_mut();
     match sessions.go_on(now, (id, epoch), by_id, requested, forgotten)? {
         Some(session) => {
-            fetch_plan::resolve_session(core, &catalog, reader, session, targets);
+            fetch_resolve::resolve_session(core, &catalog, reader, session, targets);
             Ok(FetchSessionMode::Incremental { id, epoch })
         }
         None => {

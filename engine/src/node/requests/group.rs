@@ -6,12 +6,13 @@ use std::rc::Rc;
 use wire::ErrorCode;
 
 use crate::base::CoreId;
-use crate::group::{Answer, Ask, Coordinator, GroupError};
+use crate::group::{Answer, Ask};
 use crate::io::Runtime;
 use crate::metadata::Partition;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::limits::GROUPS_RESPONSE_BYTES_MAX;
 
 /// The location of a group's coordinator on this broker.
@@ -77,53 +78,11 @@ pub(crate) async fn call_coordinator<R: Runtime>(
         return Err(ErrorCode::InvalidGroupId);
     }
     let CoordinatorLocation { partition, core: owner } =
-        coordinator_of(core, group).map_err(from_unavailable)?;
-    let result =
-        core.call(owner, move |core| async move {
-            core.call_coordinator::<Coordinator>(partition, command).await
-        })
+        coordinator_of(core, group).map_err(errors::from_unavailable)?;
+    let result = core
+        .call(owner, move |core| async move { core.group_coordinators.submit(partition, command).await })
         .await;
-    result.map_err(from_unavailable)
-}
-
-/// Returns the error code for a coordinator that cannot serve requests.
-pub(crate) fn from_unavailable(unready: CoordinatorNotReady) -> ErrorCode {
-    match unready {
-        CoordinatorNotReady::Loading => ErrorCode::CoordinatorLoadInProgress,
-        CoordinatorNotReady::Unavailable => ErrorCode::NotCoordinator,
-        CoordinatorNotReady::NotWritable => ErrorCode::CoordinatorNotAvailable,
-    }
-}
-
-/// Returns the error code for a request that the group coordinator rejected.
-pub(crate) fn from_group_error(error: GroupError) -> ErrorCode {
-    match error {
-        GroupError::InvalidGroupId => ErrorCode::InvalidGroupId,
-        GroupError::InvalidSessionTimeout => ErrorCode::InvalidSessionTimeout,
-        GroupError::UnknownMemberId => ErrorCode::UnknownMemberId,
-        GroupError::MemberIdRequired => ErrorCode::MemberIdRequired,
-        GroupError::FencedInstanceId => ErrorCode::FencedInstanceId,
-        GroupError::IllegalGeneration => ErrorCode::IllegalGeneration,
-        GroupError::InconsistentGroupProtocol => ErrorCode::InconsistentGroupProtocol,
-        GroupError::RebalanceInProgress => ErrorCode::RebalanceInProgress,
-        GroupError::GroupMaxSizeReached => ErrorCode::GroupMaxSizeReached,
-        GroupError::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
-        GroupError::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
-        GroupError::GroupIdNotFound => ErrorCode::GroupIdNotFound,
-        GroupError::NonEmptyGroup => ErrorCode::NonEmptyGroup,
-        GroupError::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
-        GroupError::InvalidRequest => ErrorCode::InvalidRequest,
-        GroupError::FencedMemberEpoch => ErrorCode::FencedMemberEpoch,
-        GroupError::StaleMemberEpoch => ErrorCode::StaleMemberEpoch,
-        GroupError::UnreleasedInstanceId => ErrorCode::UnreleasedInstanceId,
-        GroupError::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
-        GroupError::UnsupportedVersion => ErrorCode::UnsupportedVersion,
-        GroupError::InvalidRegularExpression => ErrorCode::InvalidRegularExpression,
-        GroupError::NotCoordinator => ErrorCode::NotCoordinator,
-        GroupError::UnknownServerError => ErrorCode::UnknownServerError,
-        GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
-        GroupError::InvalidTxnState => ErrorCode::InvalidTxnState,
-    }
+    result.map_err(errors::from_unavailable)
 }
 
 /// Returns a function that yields the error code of each offset in a commit, in request order: its entry in
@@ -134,9 +93,4 @@ pub(crate) fn merge_error_codes(
 ) -> impl FnMut() -> ErrorCode {
     let (mut early_errors, mut codes) = (early_errors.into_iter(), codes.into_iter());
     move || early_errors.next().flatten().unwrap_or_else(|| codes.next().expect("one error code per offset"))
-}
-
-/// Converts a coordinator result to an error code.
-pub(crate) fn error_code(result: Result<(), GroupError>) -> ErrorCode {
-    result.map_or_else(from_group_error, |()| ErrorCode::None)
 }

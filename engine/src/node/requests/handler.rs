@@ -8,7 +8,6 @@ use wire::{ApiKey, DecodeError, Reader, RequestHeader};
 
 use super::affinity::ConnectionAffinity;
 use super::call::{ApiCall, ConnectionState, RequestError};
-use super::fetch_plan::FetchScratch;
 use super::{
     add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials, api_versions,
@@ -30,8 +29,9 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
+use crate::node::fetch::plan::FetchScratch;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
-use crate::node::mailbox::message::CoreMessage;
+use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::counters::CloseReason;
 use crate::security::{Login, Quota, Who};
 
@@ -65,7 +65,7 @@ impl<R: Runtime> RequestHandler<R> {
         out: &Rc<Outbox<RecordBytes<R>>>,
     ) -> Result<FrameOutcome, RequestError> {
         let core = &self.core;
-        if self.is_stranger(session)
+        if self.is_unauthenticated(session)
             && let Some(bytes_max) = core.node.settings.security.listeners[session.listener].login_bytes_max
             && frame.len() > bytes_max
         {
@@ -82,7 +82,7 @@ impl<R: Runtime> RequestHandler<R> {
             auth_gate::check(session, header.api_key, core.monotonic())?;
         }
         // Quotas depend on the principal, which is unknown until the client has authenticated.
-        if session.throttle.is_needed(core) && !self.is_stranger(session) {
+        if session.throttle.is_needed(core) && !self.is_unauthenticated(session) {
             Box::pin(session.throttle.begin(
                 core,
                 session.caller.name(),
@@ -212,17 +212,17 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
         }
     }
 
-    fn known(&self, session: &ConnectionState<R>) -> Option<ClientIdentity> {
+    fn identity(&self, session: &ConnectionState<R>) -> Option<ClientIdentity> {
         let mechanism = session.login.as_ref().and_then(|login| login.mechanism());
         let has_identity = session.login.is_none() || mechanism.is_some();
         has_identity.then(|| ClientIdentity { caller: (*session.caller).clone(), mechanism })
     }
 
-    fn is_stranger(&self, session: &ConnectionState<R>) -> bool {
+    fn is_unauthenticated(&self, session: &ConnectionState<R>) -> bool {
         session.login.as_ref().is_some_and(|login| login.mechanism().is_none())
     }
 
-    fn refusal(
+    fn oversized_response(
         &self,
         start: &[u8],
         len: usize,
@@ -262,7 +262,7 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
         } else if !matches!(reason, CloseReason::SilentError | CloseReason::Login) {
             self.core.counters.requests_bad.add(1);
             let read_i16 = |at: usize| frame.get(at..at + 2).map_or(-1, |b| i16::from_be_bytes([b[0], b[1]]));
-            if let Some(suppressed) = self.core.log_limiter.admit(self.core.monotonic()) {
+            if let Some(suppressed) = self.core.context.log_limiter.admit(self.core.monotonic()) {
                 let (peer, key, version) = (session.peer, read_i16(0), read_i16(2));
                 tracing::warn!(suppressed, %peer, key, version, error = %failure, "closed connection after an invalid or unsupported request");
             }
@@ -271,6 +271,9 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
     }
 
     fn send(&self, to: CoreId, connection: MigratingConnection<R>) {
-        self.core.mailbox.send(to, CoreMessage::Run(Box::new(move |core| core.accept_migrated(connection))));
+        self.core.context.mailbox.send(
+            to,
+            CoreMessage::Run(core_task(move |core: &Rc<Core<R>>| core.accept_migrated(connection))),
+        );
     }
 }

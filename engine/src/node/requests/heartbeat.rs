@@ -7,6 +7,7 @@ use super::group;
 use crate::group::{Answer, Ask, MemberRef};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -21,7 +22,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         Err(code) => Err(code),
     };
     let error_code = match outcome {
-        Ok(Answer::Heartbeat(result)) => group::error_code(result),
+        Ok(Answer::Heartbeat(result)) => errors::from_group_result(result),
         Ok(other) => unreachable!("unexpected coordinator response to Heartbeat: {other:?}"),
         Err(code) => code,
     };

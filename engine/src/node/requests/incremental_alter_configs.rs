@@ -10,11 +10,11 @@ use wire::incremental_alter_configs::{
 
 use super::call::{ApiCall, RequestError};
 use super::config_resource::{alter, authorize, resolve_target};
-use super::errors::{ApiError, error_fields};
 use crate::config::AlterOp;
 use crate::controller::{AlterTarget, Alteration};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors::{ApiError, error_fields};
 use crate::node::process::Node;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {

@@ -5,9 +5,10 @@ use wire::ErrorCode;
 use wire::init_producer_id::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::{errors, transaction};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
+use crate::node::transactions::error_codes;
 use crate::txn::{ProducerIdAndEpoch, TxnOperation, TxnRequest};
 
 /// The first version that supports PRODUCER_FENCED.
@@ -33,13 +34,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             expected: known,
             new_producer_id: None,
         };
-        match call.core.call_txn_coordinator(TxnRequest { transactional_id: id.to_owned(), operation }).await
+        match call
+            .core
+            .transactions
+            .call_txn_coordinator(TxnRequest { transactional_id: id.to_owned(), operation })
+            .await
         {
             Ok(ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch }) => {
                 Response { producer_id, producer_epoch, ..Response::default() }
             }
-            Err(refusal) => failed(transaction::downgrade_fenced(
-                transaction::from_failure(&refusal),
+            Err(refusal) => failed(error_codes::downgrade_fenced(
+                error_codes::from_failure(&refusal),
                 version,
                 VERSION_WITH_FENCED,
             )),
@@ -47,7 +52,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     } else {
         // Ignore the producer ID in the request. Without a transactional ID there is no proof that it belongs to this
         // client, and some clients send 0 to mean none.
-        match call.core.allocate_producer_id().await {
+        match call.core.metadata.allocate_producer_id().await {
             Ok(producer_id) => Response { producer_id, producer_epoch: 0, ..Response::default() },
             Err(error) => failed(errors::from_control_error(&error).0),
         }

@@ -8,9 +8,9 @@ use super::create_topics::create;
 use crate::controller::{ControllerContext, CreateTopic};
 use crate::io::Runtime;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::node::control::ControlError;
 use crate::node::core::Core;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::error::ControlError;
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// Creates an internal topic if it does not exist, as Kafka does on the first coordinator lookup.
 ///

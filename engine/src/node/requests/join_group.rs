@@ -12,6 +12,7 @@ use super::group;
 use crate::group::{Answer, Ask, JoinAsk, MemberRef, Protocol};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -49,7 +50,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let joined = match outcome {
         Ok(Answer::Join(result)) => {
-            result.map_err(|(error, member)| (group::from_group_error(error), member))
+            result.map_err(|(error, member)| (errors::from_group_error(error), member))
         }
         Ok(other) => unreachable!("unexpected coordinator response to JoinGroup: {other:?}"),
         Err(code) => Err((code, member)),

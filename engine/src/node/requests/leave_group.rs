@@ -10,6 +10,7 @@ use super::group;
 use crate::group::{Answer, Ask, Leaver};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -31,7 +32,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         Err(code) => Err(code),
     };
     let left = match outcome {
-        Ok(Answer::Leave(result)) => result.map_err(group::from_group_error),
+        Ok(Answer::Leave(result)) => result.map_err(errors::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to LeaveGroup: {other:?}"),
         Err(code) => Err(code),
     };
@@ -39,14 +40,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         Err(error_code) => Response { error_code, ..Response::default() },
         // These versions carry a single member, whose result is the top-level error code.
         Ok(left) if version <= 2 => {
-            let error_code = left.first().map_or(ErrorCode::None, |l| group::error_code(l.result));
+            let error_code = left.first().map_or(ErrorCode::None, |l| errors::from_group_result(l.result));
             Response { error_code, ..Response::default() }
         }
         Ok(left) => Response {
             members: left
                 .into_iter()
                 .map(|l| MemberResult {
-                    error_code: group::error_code(l.result),
+                    error_code: errors::from_group_result(l.result),
                     member_id: Cow::Owned(l.member),
                     group_instance_id: l.instance.map(Cow::Owned),
                 })

@@ -19,7 +19,8 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(value))
     };
     for core in 0..call.core.node.cores {
-        let (list, loading) = call.core.call(CoreId(core), |core| async move { core.group_list() }).await;
+        let (list, loading) =
+            call.core.call(CoreId(core), |core| async move { core.groups.group_list() }).await;
         if loading {
             error_code = ErrorCode::CoordinatorLoadInProgress;
         }

@@ -11,13 +11,14 @@ use wire::list_offsets::{
 };
 
 use super::call::{ApiCall, RequestError, RequestPacer};
-use super::fetch_plan::check_epoch;
-use super::{errors, partition_lookup};
+use super::fetch_resolve::check_epoch;
+use super::partition_lookup;
 use crate::base::PartitionKey;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::shard::{FetchError, TimedOffset};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -134,7 +135,7 @@ async fn look_up<R: Runtime>(
             // The search skips corrupt ranges, and a consumer that seeks to its result would miss their records.
             for range in core.shard.scrubber().corrupt_ranges(key) {
                 let may_match = time == MAX_TIMESTAMP || found.is_none_or(|found| range.first < found.offset);
-                if may_match && core.expects_repair(key, &range) {
+                if may_match && core.repair.expects_repair(key, &range) {
                     return Err(FetchError::Repairing(range));
                 }
             }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::list_partition_reassignments::{OngoingPartition, OngoingTopic, Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
-use super::errors::error_fields;
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
+use crate::node::errors::error_fields;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -43,7 +43,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     let cores = if view.is_core_direct() { call.core.node.cores } else { 0 };
     for from in (0..cores).map(CoreId) {
-        for (key, to) in call.core.call(from, |core| async move { core.pending_moves() }).await {
+        for (key, to) in call.core.call(from, |core| async move { core.mover.pending_moves() }).await {
             let Some(entry) = catalog.topic_by_id(key.topic) else { continue };
             let name = entry.topic.name.as_str();
             if from == to || !is_requested(name, key.index) {

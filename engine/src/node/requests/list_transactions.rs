@@ -69,7 +69,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     for core in 0..call.core.node.cores {
         let filter = filter.clone();
         let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
-            core.transaction_list(|id, transaction| filter.matches(id, transaction))
+            core.transactions.transaction_list(|id, transaction| filter.matches(id, transaction))
         };
         let (list, is_loading) = call.core.call(CoreId(core), lookup).await;
         if is_loading {

@@ -9,15 +9,16 @@ use wire::metadata::{Broker, Partition, Request, RequestTopic, Response, Topic};
 
 use super::call::{ApiCall, RequestError, RequestPacer};
 use super::create_topics::create;
+use super::operations;
 use super::permit::Permit;
-use super::{errors, operations};
 use crate::base::TopicId;
 use crate::controller::{CreateTopic, check_topic_name};
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::catalog::{Catalog, INTERNAL_TOPICS, TopicEntry};
+use crate::node::errors;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, TOPICS_PER_REQUEST_MAX};
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::node::view::ListenerView;
 
 /// The first version that can identify topics by ID.

@@ -6,18 +6,17 @@
 //! | `handler`, `served` | dispatch by API key; the list of supported APIs |
 //! | `call` | the request context, connection state, and errors that close a connection |
 //! | `produce`, `produce_check` | the produce path; batch validation and recompression |
-//! | `produce_remote`, `produce_response` | appends on other cores; response timestamps and latency stages |
+//! | `produce_remote` | appends on other cores; response timestamps and latency stages |
 //! | `produce_oversized` | the response to a Produce request that is too large to receive |
-//! | `fetch`, `fetch_plan`, `fetch_response` | the fetch path; its partitions and byte budget; response encoding |
-//! | `fetch_session`, `fetch_session_mode` | fetch sessions |
+//! | `fetch`, `fetch_resolve`, `fetch_response` | the fetch path; resolving its partitions; response encoding |
+//! | `fetch_session` | fetch sessions |
 //! | `fetch_reader` | rack-aware replica selection |
 //! | `affinity` | migrating a consumer's connection to the core that owns its partitions |
 //! | `auth_gate`, `permit`, `throttle` | enforcing authentication, authorization and quotas |
-//! | `errors` | mapping engine errors to Kafka error codes |
 //! | `internal_topics` | creating internal topics on first use |
 //! | `partition_lookup` | resolving the partitions in a request |
 //! | `operations` | the authorized-operations bit fields |
-//! | `group`, `transaction`, `config_resource` | code shared by the group, transaction and config APIs |
+//! | `group`, `config_resource` | code shared by the group and config APIs |
 //! | `acl`, `quota_entity`, `delegation`, `raft_voters` | code shared by the ACL, quota, token and voter APIs |
 //! | all other files | one API each |
 //!
@@ -68,14 +67,12 @@ pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
-pub(crate) mod errors;
 pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
-pub(crate) mod fetch_plan;
 pub(crate) mod fetch_reader;
+pub(crate) mod fetch_resolve;
 pub(crate) mod fetch_response;
 pub(crate) mod fetch_session;
-pub(crate) mod fetch_session_mode;
 pub(crate) mod find_coordinator;
 pub(crate) mod group;
 pub(crate) mod handler;
@@ -102,7 +99,6 @@ pub(crate) mod produce;
 pub(crate) mod produce_check;
 pub(crate) mod produce_oversized;
 pub(crate) mod produce_remote;
-pub(crate) mod produce_response;
 mod quota_entity;
 mod raft_voters;
 pub(crate) mod remove_raft_voter;
@@ -112,7 +108,6 @@ pub(crate) mod sasl_handshake;
 pub(crate) mod served;
 pub(crate) mod sync_group;
 pub(crate) mod throttle;
-pub(crate) mod transaction;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod update_features;

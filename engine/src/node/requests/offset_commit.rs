@@ -12,6 +12,7 @@ use crate::group::{Answer, Ask, CommitAsk, CommitOffset, MemberRef};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -68,7 +69,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         let command =
             CommitAsk { who: member, knows_epochs: version >= 9, retention_ms, transaction: None, offsets };
         match group::call_coordinator(call.core, request.group_id, Ask::Commit(command)).await {
-            Ok(Answer::Commit(results)) => results.into_iter().map(group::error_code).collect(),
+            Ok(Answer::Commit(results)) => results.into_iter().map(errors::from_group_result).collect(),
             Ok(other) => unreachable!("unexpected coordinator response to OffsetCommit: {other:?}"),
             Err(code) => vec![code; offset_count],
         }

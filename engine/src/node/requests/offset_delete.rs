@@ -11,6 +11,7 @@ use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Answer, Ask};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
+use crate::node::errors;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -32,7 +33,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         Err(code) => Err(code),
     };
     let results = match outcome {
-        Ok(Answer::DeleteOffsets(results)) => results.map_err(group::from_group_error),
+        Ok(Answer::DeleteOffsets(results)) => results.map_err(errors::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to OffsetDelete: {other:?}"),
         Err(code) => Err(code),
     };
@@ -43,7 +44,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 "deleted offsets of a group",
                 results.iter().any(Result::is_ok).then_some(request.group_id),
             );
-            let mut codes = results.into_iter().map(group::error_code);
+            let mut codes = results.into_iter().map(errors::from_group_result);
             let topics = request.topics.iter().map(|t| TopicResult {
                 name: Cow::Borrowed(t.name),
                 partitions: t

@@ -18,6 +18,7 @@ use crate::controller::TOPIC_NAME_BYTES_MAX;
 use crate::group::{Committed, Fetched};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 /// The first version with a top-level error code. In earlier versions each partition carries the error.
@@ -201,15 +202,15 @@ async fn offsets<R: Runtime>(
             let group = group.to_owned();
             let (member, epoch) = (member.0.map(str::to_owned), member.1);
             let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
-                core.group_offsets(partition, &group, (member.as_deref(), epoch), keys.as_deref())
+                core.groups.group_offsets(partition, &group, (member.as_deref(), epoch), keys.as_deref())
             };
             call.core.call(owner, lookup).await
         }
     };
     let (fetched, code) = match fetched {
         Ok(Ok(fetched)) => (fetched, ErrorCode::None),
-        Ok(Err(error)) => (Vec::new(), group::from_group_error(error)),
-        Err(unready) => (Vec::new(), group::from_unavailable(unready)),
+        Ok(Err(error)) => (Vec::new(), errors::from_group_error(error)),
+        Err(unready) => (Vec::new(), errors::from_unavailable(unready)),
     };
     if code != ErrorCode::None && call.version() >= VERSION_WITH_ERROR {
         // Return no partitions with the error. Clients would take offset -1 to mean "never committed" and skip unread

@@ -8,12 +8,13 @@ use std::rc::Rc;
 use wire::offset_for_leader_epoch::{EpochEndOffset, Request, Response, TopicResult};
 
 use super::call::{ApiCall, RequestError, RequestPacer};
-use super::fetch_plan::check_epoch;
-use super::{errors, partition_lookup};
+use super::fetch_resolve::check_epoch;
+use super::partition_lookup;
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::core::Core;
+use crate::node::errors;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -56,7 +57,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     for (owner, queries) in per_core {
         let lookup = move |core: Rc<Core<R>>| async move {
-            let lookup = |(index, key, epoch)| (index, core.epoch_end(key, epoch));
+            let lookup = |(index, key, epoch)| (index, core.replicas.epoch_end(key, epoch));
             queries.into_iter().map(lookup).collect::<Vec<_>>()
         };
         for (index, end) in core.call(owner, lookup).await {

@@ -10,11 +10,9 @@ use wire::produce::{BatchIndexAndErrorMessage, PartitionData, PartitionResponse,
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::call::{ConnectionState, RequestError};
-use super::errors;
 use super::permit::Permit;
 use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
-use super::produce_remote::{RemoteAppends, RemotePart};
-use super::produce_response::{log_append_time, timed};
+use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
 use crate::base::{CoreId, Now, PartitionKey, Present, TopicId, Verification};
 use crate::io::Runtime;
 use crate::metadata::Operation;
@@ -23,7 +21,8 @@ use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
-use crate::node::mailbox::message::CoreMessage;
+use crate::node::errors;
+use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::stages::Stage;
 use crate::node::purgatory::produce::{Acks, ProduceAppends, ProduceCompletion};
 use crate::node::transactions::admission::Admissions;
@@ -93,7 +92,15 @@ pub(crate) async fn serve<R: Runtime>(
     let admissions = match request.transactional_id {
         // Boxed so that transaction verification does not enlarge every connection's future.
         Some(id) if id_denied.is_none() => {
-            Box::pin(core.admit_transactional_batches(&core.catalog(), id, version, &request, &permit)).await
+            let may_write = |topic: &str| permit.topic(Operation::Write, topic).is_ok();
+            Box::pin(core.transactions.admit_transactional_batches(
+                &core.catalog(),
+                id,
+                version,
+                &request,
+                may_write,
+            ))
+            .await
         }
         _ => Admissions::default(),
     };
@@ -173,7 +180,11 @@ pub(crate) async fn serve<R: Runtime>(
     if local_appends.is_empty() {
         out.complete(slot, reply);
     } else {
-        core.acknowledge(&local_appends, appended, ProduceCompletion::Reply(out.clone(), slot, reply));
+        core.replicas.acknowledge(
+            &local_appends,
+            appended,
+            ProduceCompletion::Reply(out.clone(), slot, reply),
+        );
     }
     Ok(())
 }
@@ -270,10 +281,10 @@ impl<R: Runtime> ProduceContext<'_, R> {
         let from = self.core.id;
         let task = move |core: &Rc<Core<R>>| {
             core.shard.appender().record_rejected_batch(key, &header);
-            core.mailbox.send(from, CoreMessage::Credit(REJECTION_MESSAGE_BYTES));
+            core.context.mailbox.send(from, CoreMessage::Credit(REJECTION_MESSAGE_BYTES));
         };
-        self.core.mailbox.until_space(owner).await;
-        self.core.mailbox.send_counted(owner, REJECTION_MESSAGE_BYTES, Box::new(task));
+        self.core.context.mailbox.until_space(owner).await;
+        self.core.context.mailbox.send_counted(owner, REJECTION_MESSAGE_BYTES, core_task(task));
     }
 
     /// Appends a batch on this core. Under backpressure the connection waits here, which preserves request order.
@@ -285,7 +296,7 @@ impl<R: Runtime> ProduceContext<'_, R> {
         verification: Option<Verification>,
     ) -> Result<Appended, AppendError> {
         loop {
-            match self.core.append_produced(now, key, batch, verification) {
+            match self.core.replicas.append_produced(now, key, batch, verification) {
                 Err(AppendError::Backpressure) => {
                     self.core.counters.produce_waits.add(1);
                     self.core.shard.wait_for_capacity().await;

@@ -10,16 +10,16 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use wire::{ErrorCode, Writer};
 
-use super::errors;
-use super::produce_response::{log_append_time, timed};
 use crate::base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey, Verification};
 use crate::io::Runtime;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
+use crate::node::errors;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
 use crate::node::measure::counters::CloseReason;
+use crate::node::measure::stages::{ResponseTiming, Stage};
 use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
 use crate::shard::{AppendError, Appended};
 
@@ -58,7 +58,7 @@ impl RemoteAppends {
         batch: RemoteBatch,
         part: RemotePart,
     ) {
-        core.mailbox.until_space(owner).await;
+        core.context.mailbox.until_space(owner).await;
         self.batches.push((owner, batch));
         self.parts.push(part);
     }
@@ -87,10 +87,10 @@ impl RemoteAppends {
             remaining: Cell::new(parts + u32::from(!local_appends.is_empty())),
             has_errors: Cell::new(has_errors),
         });
-        let op = core.mailbox.register_request(pending.clone(), parts);
+        let op = core.context.mailbox.register_request(pending.clone(), parts);
         for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
             let append = CrossCoreAppend { op, part, acks: local_appends.acks(), key, batch, verification };
-            core.mailbox.send(owner, CoreMessage::Append(append));
+            core.context.mailbox.send(owner, CoreMessage::Append(append));
         }
         if !local_appends.is_empty() {
             let local = Appended {
@@ -101,7 +101,7 @@ impl RemoteAppends {
                 ticket: local_appends.ticket(),
                 leader_epoch: LeaderEpoch::default(),
             };
-            core.acknowledge(
+            core.replicas.acknowledge(
                 local_appends,
                 core.monotonic(),
                 ProduceCompletion::Part(pending, LOCAL_PART, local),
@@ -185,4 +185,15 @@ impl<R: Runtime> PendingProduce<R> {
         }
         self.out.flush();
     }
+}
+
+/// Returns the final latency stages of a Produce request whose response became ready at `since`.
+pub(crate) fn timed(arrived: Instant, since: Instant) -> ResponseTiming {
+    ResponseTiming { last: Stage::ProduceAcknowledge, total: Stage::ProduceTotal, arrived, since }
+}
+
+/// Returns `log_append_time_ms` for the response: -1 if the topic uses `CreateTime`, and the time of the original
+/// append if the batch is a retry.
+pub(crate) fn log_append_time(appended: &Appended, append_time: i64) -> i64 {
+    if append_time == -1 { -1 } else { appended.original_timestamp.unwrap_or(append_time) }
 }

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::describe_client_quotas::Entity;
 
-use super::errors::ApiError;
 use crate::metadata::{QuotaEntity, Quoted};
+use crate::node::errors::ApiError;
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";

@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use wire::ErrorCode;
 
-use super::errors::{ApiError, from_control_error};
 use crate::base::CoreId;
 use crate::io::Runtime;
 use crate::metadata::{Image, MetadataRecord, ReplicaKey, VoterSet};
 use crate::node::core::Core;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors::{ApiError, from_control_error};
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// Replaces the voter set with the result of `decide`, which receives the metadata image and the current voters.
 pub(super) async fn change_voters<R: Runtime>(
@@ -25,8 +25,8 @@ pub(super) async fn change_voters<R: Runtime>(
             "the request's cluster ID does not match this cluster".to_owned(),
         ));
     }
-    let initial_voters = core.clone().call(CoreId(0), |core| async move { core.voter_keys() }).await;
-    let change = core.change_metadata_within(timeout, move |catalog| {
+    let initial_voters = core.clone().call(CoreId(0), |core| async move { core.quorum().voter_keys() }).await;
+    let change = core.metadata.change_metadata_within(timeout, move |catalog| {
         // The bootstrap voters apply until a metadata record replaces them.
         let voters =
             catalog.image().voters().map_or_else(|| initial_voters.clone(), |set| set.voters.clone());

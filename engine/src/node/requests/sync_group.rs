@@ -10,6 +10,7 @@ use super::group;
 use crate::group::{Answer, Ask, MemberRef, SyncAsk};
 use crate::io::Runtime;
 use crate::metadata::Operation;
+use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -36,7 +37,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         Err(code) => Err(code),
     };
     let synced = match outcome {
-        Ok(Answer::Sync(result)) => result.map_err(group::from_group_error),
+        Ok(Answer::Sync(result)) => result.map_err(errors::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to SyncGroup: {other:?}"),
         Err(code) => Err(code),
     };

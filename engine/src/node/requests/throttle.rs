@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use wire::ErrorCode;
 
-use super::errors::ApiError;
 use crate::base::Instant;
 use crate::io::Runtime;
 use crate::metadata::Quotas;
 use crate::node::core::Core;
+use crate::node::errors::ApiError;
 use crate::security::{Limits, Quota};
 
 /// How often a throttled connection checks for a broker shutdown or a quota change.
@@ -47,7 +47,7 @@ impl Throttle {
         loop {
             self.refresh_limits(core, user, client_id);
             let delay = self.remaining(core);
-            if delay.is_zero() || core.is_stopping() {
+            if delay.is_zero() || core.context.is_stopping() {
                 break;
             }
             core.runtime.sleep(delay.min(POLL_INTERVAL)).await;

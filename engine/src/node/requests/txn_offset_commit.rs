@@ -15,8 +15,9 @@ use crate::group::{Answer, Ask, CommitAsk, CommitOffset, InTransaction, MemberRe
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
-use crate::node::cluster::rpc_message::VerifyTxnRequest;
 use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::peers::rpc_message::VerifyTxnRequest;
 use crate::txn::ProducerIdAndEpoch;
 
 /// The first version that supports topic IDs and STALE_MEMBER_EPOCH.
@@ -92,7 +93,7 @@ async fn commit<R: Runtime>(
     let CoordinatorLocation { partition, core: owner } =
         match group::coordinator_of(call.core, request.group_id) {
             Ok(location) => location,
-            Err(unready) => return fail_all(group::from_unavailable(unready)),
+            Err(unready) => return fail_all(errors::from_unavailable(unready)),
         };
     let adds = version >= VERSION_WITH_IMPLICIT_ADD;
     let mut verification = match adds {
@@ -106,7 +107,7 @@ async fn commit<R: Runtime>(
             adds,
             partitions: vec![(OFFSETS_TOPIC.to_owned(), partition)],
         };
-        let confirmed = call.core.confirm_partitions(confirm).await;
+        let confirmed = call.core.transactions.confirm_partitions(confirm).await;
         verification = verification.by(confirmed.coordinator_epoch);
         match confirmed.codes.first() {
             None | Some(ErrorCode::None) => {}
@@ -131,7 +132,7 @@ async fn commit<R: Runtime>(
     };
     match group::call_coordinator(call.core, request.group_id, Ask::Commit(command)).await {
         Ok(Answer::Commit(results)) => {
-            let code = |result| match group::error_code(result) {
+            let code = |result| match errors::from_group_result(result) {
                 ErrorCode::StaleMemberEpoch if version < VERSION_WITH_IDS => ErrorCode::IllegalGeneration,
                 code => code,
             };

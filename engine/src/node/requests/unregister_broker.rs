@@ -5,13 +5,13 @@ use std::rc::Rc;
 use wire::unregister_broker::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::errors::{authorization_failure, error_fields, from_control_error, from_rejection};
 use crate::base::{CoreId, NodeId};
 use crate::controller::unregister;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::core::Core;
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors::{authorization_failure, error_fields, from_control_error, from_rejection};
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request = call.decode()?;
@@ -21,10 +21,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         return Ok(());
     }
     let node = NodeId(request.broker_id);
-    let get_voters = |core: Rc<Core<R>>| async move { core.voter_nodes() };
+    let get_voters = |core: Rc<Core<R>>| async move { core.quorum().voter_nodes() };
     let voters = call.core.clone().call(CoreId(0), get_voters).await;
     let is_voter = voters.contains(&node);
-    let change = call.core.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+    let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
         match unregister(catalog.image(), node, &voters) {
             Ok(records) => (records, Ok(())),
             Err(rejection) => (Vec::new(), Err(rejection)),
@@ -34,7 +34,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     if is_voter && matches!(changed, Ok(Ok(()))) {
         call.core
             .clone()
-            .call(CoreId(0), move |core| async move { core.wait_for_voter_removal(node).await })
+            .call(
+                CoreId(0),
+                move |core| async move { core.quorum().clone().wait_for_voter_removal(node).await },
+            )
             .await;
     }
     let outcome = match changed {

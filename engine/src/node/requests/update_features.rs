@@ -5,14 +5,14 @@ use wire::ErrorCode;
 use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::errors;
-use super::errors::{ApiError, error_fields};
 use crate::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
 use crate::io::Runtime;
 use crate::metadata::{
     Image, METADATA_VERSION, MetadataRecord, Operation, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX,
 };
-use crate::node::requested_change::ChangeTimeout;
+use crate::node::errors;
+use crate::node::errors::{ApiError, error_fields};
+use crate::node::quorum::requested_change::ChangeTimeout;
 
 /// The upgrade type that does not allow a downgrade.
 const UPGRADE: i8 = 1;
@@ -68,15 +68,17 @@ async fn update<R: Runtime>(
             .map(|update| update.max_version_level)
     };
     let (transactions, metadata) = (level_of(TRANSACTION_VERSION), level_of(METADATA_VERSION));
-    let change =
-        call.core.change_metadata_within(ChangeTimeout::from_millis(request.timeout_ms), move |catalog| {
+    let change = call.core.metadata.change_metadata_within(
+        ChangeTimeout::from_millis(request.timeout_ms),
+        move |catalog| {
             let transactions =
                 transactions.filter(|level| *level != catalog.image().transaction_version()).map(|level| {
                     MetadataRecord::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: level as u16 }
                 });
             let metadata = metadata.and_then(|level| upgrade_record(catalog.image(), level as u8));
             (transactions.into_iter().chain(metadata).collect(), ())
-        });
+        },
+    );
     change.await.map_err(|error| errors::from_control_error(&error))
 }
 

@@ -12,7 +12,7 @@ use super::partition_lookup;
 use crate::base::PartitionKey;
 use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
-use crate::node::cluster::rpc_message::MarkerResults;
+use crate::node::peers::rpc_message::MarkerResults;
 use crate::shard;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -43,7 +43,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             pacer.step().await;
         }
         let marked = match marker.producer_id >= 0 && marker.producer_epoch >= 0 {
-            true => call.core.write_local_markers(marker, keys).await,
+            true => call.core.markers.write_local_markers(marker, keys).await,
             false => MarkerResults::new(),
         };
         let marked: BTreeMap<PartitionKey, ErrorCode> = marked.into_iter().collect();

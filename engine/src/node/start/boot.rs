@@ -4,34 +4,33 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::core_args::CoreSeed;
 use super::recovery_log::log_recovery;
 use super::setup::Setup;
-use crate::base::{Now, TopicId};
+use crate::base::{CoreId, Now, TopicId};
 use crate::config::BrokerSettings;
-use crate::controller::{BrokerStart, ControllerContext, read_only_image, start_records};
+use crate::controller::{BrokerRegistration, BrokerStart, ControllerContext, read_only_image, start_records};
 use crate::io::Disk;
 use crate::metadata::{
     AppendError, Belongs, Broker, ConfigResource, Image, MetadataRecord, OpenError, ProgressFile, ReplicaKey,
     StartHistory, belongs, has_journals,
 };
+use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
-use crate::node::cluster::bootstrap::Membership;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::process::Node;
 use crate::quorum::{QuorumMember, Voter};
-use crate::shard::{CoreJournal, LossPolicy, RecoveryError, prepare_recovery};
+use crate::shard::{LossPolicy, RecoveryError, prepare_recovery};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
 
 /// The result of [`boot`], from which the cores are opened.
 pub struct Booted<D: Disk> {
-    /// The state shared by all cores.
-    pub node: Arc<Node>,
-    /// The committed cluster metadata.
-    pub image: Image,
-    /// The journal that each core recovers, by core index.
-    pub journals: Vec<CoreJournal>,
+    /// One seed per core, in core order.
+    pub seeds: Vec<CoreSeed>,
+    /// This broker's registration, unless it runs standalone.
+    pub registration: Option<BrokerRegistration>,
     /// The quorum voter or observer, which core 0 takes.
     pub member: QuorumMember<D>,
     /// Deleted topics whose files may still exist.
@@ -57,9 +56,10 @@ pub enum BootError {
 ///
 /// # Errors
 /// See [`BootError`]. A failed boot does not lose acknowledged records.
-pub async fn boot<D: Disk>(
+pub(super) async fn boot<D: Disk>(
     setup: &Setup,
     membership: &Membership,
+    registration: Option<BrokerRegistration>,
     disk: &D,
     now: Now,
 ) -> Result<Booted<D>, BootError> {
@@ -113,7 +113,8 @@ pub async fn boot<D: Disk>(
     let (journals, report) =
         prepare_recovery(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
     report.iter().for_each(|report| log_recovery(None, report));
-    Ok(Booted { node, image, journals, member, deleted })
+    let seed = |(id, journal)| CoreSeed { id: CoreId(id), node: node.clone(), image: image.clone(), journal };
+    Ok(Booted { seeds: (0..).zip(journals).map(seed).collect(), registration, member, deleted })
 }
 
 /// Opens the metadata of a cluster member that serves its replicas without the other brokers.

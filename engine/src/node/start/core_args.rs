@@ -6,8 +6,9 @@ use crate::base::CoreId;
 use crate::config::BrokerSettings;
 use crate::io::Runtime;
 use crate::metadata::Image;
-use crate::node::control::QuorumControl;
 use crate::node::process::Node;
+use crate::quorum::QuorumMember;
+use crate::shard::CoreJournal;
 
 /// A callback that puts dynamic broker settings into effect. Topic settings are applied separately.
 pub(crate) type ApplySettings = Box<dyn Fn(&BrokerSettings)>;
@@ -18,14 +19,19 @@ pub struct CoreArgs<R: Runtime> {
     pub runtime: R,
     /// The core's access to the data directory.
     pub disk: R::Disk,
+    /// The opened voter or observer, for core 0 only.
+    pub member: Option<QuorumMember<R::Disk>>,
+    /// Applies the dynamic settings that belong to the process rather than to a core.
+    pub apply: ApplySettings,
+}
+
+/// The part of the boot result that one core needs. It can be sent to that core's thread.
+pub struct CoreSeed {
     /// The index of the core.
-    pub id: CoreId,
+    pub(super) id: CoreId,
     /// The state shared by all cores.
     pub node: Arc<Node>,
     /// The cluster metadata at startup.
-    pub image: Image,
-    /// The metadata quorum state, for core 0 only.
-    pub control: Option<QuorumControl<R>>,
-    /// Applies the dynamic settings that belong to the process rather than to a core.
-    pub apply: ApplySettings,
+    pub(super) image: Image,
+    pub(super) journal: CoreJournal,
 }

@@ -4,14 +4,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::core_args::CoreArgs;
+use super::core_args::{CoreArgs, CoreSeed};
 use super::recovery_log::log_recovery;
 use super::setup::{Setup, scrub_limits, space_limits};
 use crate::base::{CoreId, TopicId};
 use crate::io::{DiskError, DiskResult, Runtime};
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
-use crate::shard::{CoreJournal, RecoveryError, recover};
+use crate::shard::{RecoveryError, recover};
 
 /// How long a stopping core waits for other cores to release the buffers that it lent.
 const LOANS_WAIT: Duration = Duration::from_secs(2);
@@ -35,19 +35,20 @@ pub enum CoreError {
     Space(DiskError),
 }
 
-/// Recovers a core's journal and opens the core, after [`boot`](super::boot::boot). All cores do this concurrently.
-/// Once all are open, the broker can accept requests, and [`Core::start_tasks`] starts the background work.
+/// Recovers a core's journal and opens the core, after [`boot_broker`](crate::node::boot_broker). All cores
+/// do this concurrently. Once all are open, call [`start_cores`](crate::node::start_cores).
 ///
 /// # Errors
 /// See [`CoreError`]. A failure does not lose acknowledged records.
 pub async fn open_core<R: Runtime>(
     setup: &Arc<Setup>,
     mut args: CoreArgs<R>,
-    journal: CoreJournal,
+    seed: CoreSeed,
 ) -> Result<Rc<Core<R>>, CoreError> {
-    let (runtime, core) = (args.runtime.clone(), args.id);
-    let catalog = Catalog::new(args.image.clone(), &args.node);
-    let hosted = catalog.hosted(&args.node);
+    let CoreSeed { id: core, node, image, journal } = seed;
+    let runtime = args.runtime.clone();
+    let catalog = Catalog::new(image, &node);
+    let hosted = catalog.hosted(&node);
     let was_corrupt = journal.had_corrupt_frames();
     let (shard, report) = recover(&args.disk, hosted, journal, runtime.now()).await?;
     log_recovery(Some(core), &report);
@@ -65,15 +66,14 @@ pub async fn open_core<R: Runtime>(
         shared_shard.cleaner().set_cleaner(shared_setup.cleaner(settings));
         shared_shard.scrubber().set_scrub_limits(scrub_limits(settings, shared_setup.cores));
     });
-    let core = Core::new(setup, args, catalog, shard);
-    core.replicas.may_have_lost_records.set(was_corrupt || report.frames_corrupt > 0);
-    core.init_replica_roles();
+    let core = Core::new(setup, args, (core, node), catalog, shard);
+    core.replicas.init_replica_roles(was_corrupt || report.frames_corrupt > 0);
     Ok(core)
 }
 
 impl<R: Runtime> Core<R> {
     /// Removes the files of deleted topics that the previous run left on disk.
-    pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) {
+    pub(super) async fn remove_deleted_topics(&self, deleted: &[TopicId]) {
         if let Err(error) = self.shard.recycler().remove_deleted_topics(deleted).await {
             tracing::warn!(%error, "failed to remove the files of deleted topics; retrying at the next start");
         }
@@ -87,7 +87,7 @@ impl<R: Runtime> Core<R> {
     pub async fn shut_down(&self, tasks: Vec<R::Job>) -> DiskResult<()> {
         self.peers.shut_down();
         let deadline = self.monotonic().after(LOANS_WAIT);
-        while !self.loans.is_empty() && self.monotonic() < deadline {
+        while self.fetch.has_loans() && self.monotonic() < deadline {
             self.runtime.sleep(Duration::from_millis(1)).await;
         }
         let closed = self.shard.close(self.runtime.now()).await;
@@ -95,5 +95,12 @@ impl<R: Runtime> Core<R> {
             self.runtime.stop(task).await;
         }
         closed
+    }
+
+    /// Hands this broker's leaderships to other brokers before it stops. It does nothing except on core 0.
+    pub async fn controlled_shutdown(&self) {
+        if let Some(control) = &self.control {
+            control.liveness.controlled_shutdown().await;
+        }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
+//! | `sequence` | the order of the startup steps |
 //! | `setup` | the broker-wide startup configuration |
 //! | `boot` | opening the metadata and relocating partitions, on core 0 |
 //! | `core_args` | the arguments for opening one core |
@@ -12,6 +13,7 @@
 pub(crate) mod boot;
 pub(crate) mod core_args;
 pub(crate) mod lifecycle;
-mod recovery_log;
+pub(crate) mod recovery_log;
+pub(crate) mod sequence;
 pub(crate) mod setup;
-pub(crate) mod tasks;
+mod tasks;

@@ -10,8 +10,8 @@ use crate::metadata::Endpoint;
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::leases::ReadMemoryPressure;
 use crate::node::directory_status::DirectoryStatus;
+use crate::node::last_write::LastWrite;
 use crate::node::process::CoreDirect;
-use crate::node::turns::last_write::LastWrite;
 use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits};
 
 /// The startup configuration and shared state that every core of a broker receives.

@@ -1,29 +1,82 @@
-//! Starts a core's background tasks: those of its shard, and those for acknowledgements, coordinators and auditing.
+//! Starts the background tasks of a core's components.
 
 use std::rc::Rc;
 
 use super::setup::Setup;
 use crate::base::{CoreId, Now};
-use crate::io::Runtime;
+use crate::controller::BrokerRegistration;
+use crate::io::{Network, Runtime};
 use crate::node::core::Core;
-use crate::{group, txn};
+use crate::node::peers::queues::PeerSetup;
+use crate::node::peers::rpc_message::RpcMessage;
 
 impl<R: Runtime> Core<R> {
     /// Starts the core's background tasks. Pass the returned tasks to [`Core::shut_down`].
     #[must_use]
-    pub fn start_tasks(self: &Rc<Self>, setup: &Setup) -> Vec<R::Job> {
+    pub(super) fn start_tasks(self: &Rc<Self>, setup: &Setup) -> Vec<R::Job> {
         self.reconcile_coordinators();
         for other in (0..self.node.cores).map(CoreId).filter(|&other| other != self.id) {
-            self.runtime.spawn(self.clone().retry_blocked_appends(other));
+            self.runtime.spawn(self.replicas.clone().retry_blocked_appends(other));
         }
         let mut tasks =
             self.shard.start_tasks(&self.runtime, setup.tick, on_tick(self.clone(), setup.clone()));
-        tasks.push(self.runtime.start(self.clone().run_acks()));
-        tasks.push(self.runtime.start(self.clone().run_coordinator_timer::<group::Coordinator>()));
-        tasks.push(self.runtime.start(self.clone().run_coordinator_timer::<txn::TxnCoordinator>()));
+        tasks.push(self.runtime.start(self.clone().run_commit_notifications()));
+        tasks.push(self.runtime.start(self.group_coordinators.clone().run_timer()));
+        tasks.push(self.runtime.start(self.txn_coordinators.clone().run_timer()));
         let audit_topic = self.node.settings.security.audit_topic.clone().filter(|_| !self.node.read_only);
         tasks.extend(audit_topic.map(|topic| self.runtime.start(self.clone().run_audit_writer(topic))));
         tasks
+    }
+
+    /// Starts this core's replication tasks and, on core 0, the quorum tasks. Connections are started separately. Pass
+    /// the returned tasks to [`Core::shut_down`].
+    #[must_use]
+    pub(super) fn start_cluster(self: &Rc<Self>, registration: BrokerRegistration) -> Vec<R::Job> {
+        let mut tasks = vec![
+            self.runtime.start(self.clone().dispatch_peer_messages()),
+            self.runtime.start(self.replicas.clone().run_early_replication()),
+            self.runtime.start(self.replicas.clone().run_isr_maintenance()),
+            self.runtime.start(self.repair.clone().run_replica_repair()),
+            self.runtime.start(self.clone().resolve_quarantine(registration.session)),
+            self.runtime.start(self.mover.clone().remove_stray_replicas()),
+        ];
+        if self.id == CoreId(0) {
+            tasks.extend(self.start_quorum(registration));
+        }
+        tasks
+    }
+
+    fn start_quorum(self: &Rc<Self>, registration: BrokerRegistration) -> Vec<R::Job> {
+        self.peers.set_address_message(RpcMessage::AnnounceAddress(registration.address.clone()).encode());
+        self.quorum().load_progress();
+        let (core, session) = (self.clone(), registration.session);
+        vec![
+            self.runtime.start(async move {
+                core.context.until_registered(&session).await;
+                core.liveness().track_unflushed().await;
+            }),
+            self.runtime.start(self.quorum().clone().report_progress()),
+            self.runtime.start(self.quorum().clone().store_progress()),
+            self.runtime.start(self.quorum().clone().process_raft_messages()),
+            self.runtime.start(self.quorum().clone().run_raft_ticks()),
+            self.runtime.start(self.quorum().clone().run_metadata_fetcher()),
+            self.runtime.start(self.controller().clone().maintain_voter_set()),
+            self.runtime.start(self.liveness().clone().keep_registered(registration, self.catalog())),
+            self.runtime.start(self.controller().clone().run_elections()),
+            self.runtime.start(self.controller().clone().upgrade_metadata()),
+            self.runtime.start(self.liveness().clone().watch_brokers()),
+            self.runtime.start(self.controller().clone().run_unclean_elections()),
+            self.runtime.start(self.liveness().clone().report_disk_health()),
+            self.runtime.start(self.liveness().clone().watch_reachability()),
+            self.runtime.start(self.controller().clone().run_reassignments()),
+            self.runtime.start(self.liveness().clone().resign_unwritable_partitions()),
+        ]
+    }
+
+    /// Starts accepting and opening inter-broker connections. Pass the returned tasks to [`Core::shut_down`].
+    #[must_use]
+    pub fn start_peers<N: Network>(self: &Rc<Self>, network: &N, setup: &PeerSetup) -> Vec<R::Job> {
+        self.peers.start_connections(network, setup, self.clone())
     }
 }
 

@@ -7,18 +7,13 @@ use std::rc::Rc;
 use wire::ErrorCode;
 use wire::produce::Request;
 
-use super::run::{TxnCoordinatorError, partition_of_transaction};
-use crate::base::{CoreId, Now, PartitionKey, TopicId, Verification};
+use super::error_codes;
+use super::run::{Transactions, TxnCoordinatorError, partition_of_transaction};
+use crate::base::{CoreId, PartitionKey, TopicId, Verification};
 use crate::io::Runtime;
-use crate::log::producers::ProducerError;
-use crate::metadata::Operation;
 use crate::node::catalog::{Catalog, TopicEntry};
-use crate::node::cluster::rpc_message::{VerifyTxnRequest, VerifyTxnResponse};
-use crate::node::core::Core;
-use crate::node::requests::permit::Permit;
-use crate::node::requests::transaction;
+use crate::node::peers::rpc_message::{VerifyTxnRequest, VerifyTxnResponse};
 use crate::record::BatchHeader;
-use crate::shard::{AppendError, Appended};
 use crate::txn::{ProducerIdAndEpoch, TransactionError, TxnCoordinator, TxnOperation, TxnRequest};
 
 /// The first Produce version that implicitly adds partitions to the transaction.
@@ -57,43 +52,16 @@ struct TransactionalWrite {
     verification: Option<Verification>,
 }
 
-impl<R: Runtime> Core<R> {
-    /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
-    ///
-    /// # Errors
-    /// As [`Shard::append`](crate::shard::Shard::append).
-    pub(crate) fn append_produced(
-        &self,
-        now: Now,
-        key: PartitionKey,
-        batch: &[u8],
-        verification: Option<Verification>,
-    ) -> Result<Appended, AppendError> {
-        let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
-        // Check again, because a transaction that was open at admission may have ended since.
-        let appended =
-            match (header.and_then(|header| self.shard.appender().verification(key, header)), verification) {
-                (None, _) => self.shard.append(now, key, batch),
-                (Some(_), Some(verification)) => {
-                    self.shard.appender().append_verified(now, key, batch, verification)
-                }
-                (Some(_), None) => {
-                    let producer = header.map_or(-1, BatchHeader::producer_id);
-                    Err(AppendError::Producer(ProducerError::Unverified { producer }))
-                }
-            };
-        appended.map_err(|error| self.client_append_error(key, error))
-    }
-
+impl<R: Runtime> Transactions<R> {
     /// Decides which transactional batches of a produce request may be appended. The coordinator is consulted for the
     /// partitions in which the transaction is not open yet.
-    pub(crate) async fn admit_transactional_batches(
+    pub(in crate::node) async fn admit_transactional_batches(
         self: &Rc<Self>,
         catalog: &Catalog,
         transactional_id: &str,
         version: i16,
         request: &Request<'_>,
-        permit: &Permit,
+        may_write: impl Fn(&str) -> bool,
     ) -> Admissions {
         let mut by_core: BTreeMap<CoreId, Vec<TransactionalWrite>> = BTreeMap::new();
         for topic in &request.topic_data {
@@ -101,24 +69,27 @@ impl<R: Runtime> Core<R> {
                 13.. => catalog.topic_by_id(TopicId(topic.topic_id)),
                 _ => catalog.topic(topic.name),
             };
-            let is_authorized =
-                |entry: &&Rc<TopicEntry>| permit.topic(Operation::Write, &entry.topic.name).is_ok();
+            let is_authorized = |entry: &&Rc<TopicEntry>| may_write(&entry.topic.name);
             let Some(entry) = entry.filter(is_authorized) else { continue };
             for partition in &topic.partition_data {
                 let state = usize::try_from(partition.index).ok().and_then(|i| entry.topic.partitions.get(i));
-                let Some(state) = state.filter(|state| self.node.leads(state)) else { continue };
+                let Some(state) = state.filter(|state| self.context.node.leads(state)) else { continue };
                 let header = partition.records.as_bytes().and_then(BatchHeader::peek).copied();
                 let Some(header) = header.filter(|h| h.attributes().is_transactional()) else { continue };
                 let key = PartitionKey { topic: entry.topic.id, index: partition.index };
                 let topic = entry.topic.name.clone();
                 let write = TransactionalWrite { topic, key, header, verification: None };
-                by_core.entry(self.node.core_of(state)).or_default().push(write);
+                by_core.entry(self.context.node.core_of(state)).or_default().push(write);
             }
         }
         let mut admissions = Admissions::default();
         let mut by_producer: BTreeMap<(i64, i16), Vec<TransactionalWrite>> = BTreeMap::new();
         for (at, writes) in by_core {
-            for write in self.call(at, |core| async move { core.begin_txn_verifications(writes) }).await {
+            for write in self
+                .context
+                .call(self, at, |transactions| async move { transactions.begin_txn_verifications(writes) })
+                .await
+            {
                 if write.verification.is_none() {
                     admissions.insert(&write, Ok(None));
                 } else {
@@ -168,21 +139,26 @@ impl<R: Runtime> Core<R> {
 
     /// Asks a transaction's coordinator, on any broker, to verify that partitions are in the transaction
     /// or to add them.
-    pub(crate) async fn confirm_partitions(self: &Rc<Self>, request: VerifyTxnRequest) -> VerifyTxnResponse {
+    pub(in crate::node) async fn confirm_partitions(
+        self: &Rc<Self>,
+        request: VerifyTxnRequest,
+    ) -> VerifyTxnResponse {
         let leader = {
-            let catalog = self.catalog();
+            let catalog = self.context.catalog();
             partition_of_transaction(&catalog, &request.transactional_id)
                 .ok()
                 .and_then(|(_, state)| state.leader)
         };
         match leader {
-            Some(other) if other != self.node.id => self.confirm_partitions_remotely(other, request).await,
+            Some(other) if other != self.context.node.id => {
+                self.confirm_partitions_remotely(other, request).await
+            }
             _ => self.confirm_partitions_locally(request).await,
         }
     }
 
     /// Verifies or adds the partitions of a transaction that this broker coordinates.
-    pub(crate) async fn confirm_partitions_locally(
+    pub(in crate::node) async fn confirm_partitions_locally(
         self: &Rc<Self>,
         request: VerifyTxnRequest,
     ) -> VerifyTxnResponse {
@@ -191,7 +167,7 @@ impl<R: Runtime> Core<R> {
             true => self.add_txn_partitions(request).await,
             false => self.verify_txn_partitions(request).await,
         };
-        confirmed.unwrap_or_else(|error| VerifyTxnResponse::refused(transaction::from_failure(&error), count))
+        confirmed.unwrap_or_else(|error| VerifyTxnResponse::refused(error_codes::from_failure(&error), count))
     }
 
     async fn add_txn_partitions(
@@ -232,7 +208,7 @@ impl<R: Runtime> Core<R> {
                 }
                 continue;
             }
-            let outside = transaction::from_transaction_error(TransactionError::TransactionAbortable);
+            let outside = error_codes::from_transaction_error(TransactionError::TransactionAbortable);
             let code = |is_included: bool| if is_included { ErrorCode::None } else { outside };
             let codes = verified?.into_iter().map(code).collect();
             return Ok(VerifyTxnResponse { coordinator_epoch: epoch.0, codes });

@@ -1,19 +1,14 @@
 //! Adapts the transaction coordinator to the shared coordinator runtime.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use wire::DecodeError;
 
 use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
-use crate::io::Runtime;
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
-use crate::node::coordinators::host::{CoordinatorHost, CoordinatorHosts};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
 };
-use crate::node::coordinators::run::HostedCoordinator;
-use crate::node::core::Core;
 use crate::txn::{
     TransactionError, TxnCoordinator, TxnEffect, TxnMarkers, TxnReplayOutcome, TxnRequest, TxnResponse,
 };
@@ -100,19 +95,5 @@ impl CoordinatorMachine for TxnCoordinator {
             }
             TxnEffect::WriteMarkers(ending) => CoordinatorAction::Spawn(ending),
         }
-    }
-}
-
-impl HostedCoordinator for TxnCoordinator {
-    fn hosts<R: Runtime>(core: &Core<R>) -> &CoordinatorHosts<TxnCoordinator> {
-        &core.transactions
-    }
-
-    fn spawn_task<R: Runtime>(
-        core: &Rc<Core<R>>,
-        host: &Rc<CoordinatorHost<TxnCoordinator>>,
-        ending: TxnMarkers,
-    ) {
-        core.runtime.spawn(core.clone().complete_transaction(host.clone(), ending));
     }
 }

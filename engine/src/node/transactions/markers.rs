@@ -12,11 +12,14 @@ use super::rpc::RPC_TIMEOUT;
 use crate::base::{Bug, CoreId, NodeId, PartitionKey, planted};
 use crate::io::Runtime;
 use crate::node::catalog::OFFSETS_TOPIC;
-use crate::node::cluster::rpc_message::MarkerResults;
+use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorHost;
-use crate::node::core::Core;
-use crate::node::requests::errors;
-use crate::shard::{AppendError, Marker};
+use crate::node::coordinators::state::TaskSpawner;
+use crate::node::errors;
+use crate::node::groups::run::Groups;
+use crate::node::peers::queues::PeerRpc;
+use crate::node::peers::rpc_message::{MarkerResults, RpcMessage};
+use crate::shard::{AppendError, Marker, Shard};
 use crate::txn::{TxnCoordinator, TxnMarkers};
 
 /// The delay before failed marker writes are retried. A leader election may be in progress.
@@ -26,9 +29,39 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// duplicate could end the next transaction of a producer that keeps its epoch.
 const BUFFER_WAIT_MAX: Duration = Duration::from_millis(RPC_TIMEOUT.as_millis() as u64 / 2);
 
-impl<R: Runtime> Core<R> {
+/// Writes transaction markers. It is separate from `Transactions` because the coordinators call it.
+pub(in crate::node) struct MarkerWriter<R: Runtime> {
+    context: Rc<CoreContext<R>>,
+    shard: Shard<R::Disk>,
+    peers: Rc<PeerRpc<R>>,
+    groups: Rc<Groups<R>>,
+}
+
+impl<R: Runtime> MarkerWriter<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
+        groups: &Rc<Groups<R>>,
+    ) -> Rc<Self> {
+        context.register(MarkerWriter {
+            context: context.clone(),
+            shard: shard.clone(),
+            peers: peers.clone(),
+            groups: groups.clone(),
+        })
+    }
+
+    /// Returns the callback with which coordinators start writing markers.
+    pub(in crate::node) fn spawner(self: &Rc<Self>) -> TaskSpawner<TxnCoordinator> {
+        let writer = self.clone();
+        Rc::new(move |host, ending| {
+            writer.context.runtime.spawn(writer.clone().complete_transaction(host.clone(), ending));
+        })
+    }
+
     /// Writes the markers to all partitions of a transaction, then notifies its coordinator.
-    pub(super) async fn complete_transaction(
+    async fn complete_transaction(
         self: Rc<Self>,
         host: Rc<CoordinatorHost<TxnCoordinator>>,
         ending: TxnMarkers,
@@ -46,15 +79,20 @@ impl<R: Runtime> Core<R> {
         }
         while !remaining.is_empty() {
             remaining = self.try_write_markers(marker, remaining).await;
-            if host.is_stopped() || self.is_stopping() {
+            if host.is_stopped() || self.context.is_stopping() {
                 return;
             }
             if !remaining.is_empty() {
-                self.runtime.sleep(RETRY_INTERVAL).await;
+                self.context.runtime.sleep(RETRY_INTERVAL).await;
             }
         }
         host.step(|coordinator, out| {
-            coordinator.on_markers_written(self.now(), &ending.transactional_id, ending.producer, out);
+            coordinator.on_markers_written(
+                self.context.now(),
+                &ending.transactional_id,
+                ending.producer,
+                out,
+            );
         });
     }
 
@@ -67,7 +105,7 @@ impl<R: Runtime> Core<R> {
         let mut by_node: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
         let (mut names, mut remaining) = (BTreeMap::new(), Vec::new());
         {
-            let catalog = self.catalog();
+            let catalog = self.context.catalog();
             for (topic, index) in partitions {
                 // A deleted partition needs no marker.
                 let Some(entry) = catalog.topic(&topic) else { continue };
@@ -83,7 +121,7 @@ impl<R: Runtime> Core<R> {
         }
         // Contact the leaders concurrently, so that an unreachable broker delays only its own partitions.
         let results = join_all(by_node.into_iter().map(|(node, keys)| async move {
-            let results = match node == self.node.id {
+            let results = match node == self.context.node.id {
                 true => self.write_local_markers(marker, keys.clone()).await,
                 false => self.write_remote_markers(node, marker, keys.clone()).await,
             };
@@ -104,46 +142,46 @@ impl<R: Runtime> Core<R> {
     }
 
     /// Writes the marker to partitions that this broker leads, and waits until the markers are committed.
-    pub(crate) async fn write_local_markers(
+    pub(in crate::node) async fn write_local_markers(
         self: &Rc<Self>,
         marker: Marker,
         keys: Vec<PartitionKey>,
     ) -> MarkerResults {
         let (mut by_core, mut results): (BTreeMap<CoreId, Vec<PartitionKey>>, _) = Default::default();
         {
-            let catalog = self.catalog();
+            let catalog = self.context.catalog();
             for key in keys {
                 match catalog.image().partition(key) {
                     None => push_result(&mut results, key, ErrorCode::UnknownTopicOrPartition),
-                    Some(state) if !self.node.leads(state) => {
+                    Some(state) if !self.context.node.leads(state) => {
                         push_result(&mut results, key, ErrorCode::NotLeaderOrFollower);
                     }
-                    Some(state) => by_core.entry(self.node.core_of(state)).or_default().push(key),
+                    Some(state) => by_core.entry(self.context.node.core_of(state)).or_default().push(key),
                 }
             }
         }
         for (at, keys) in by_core {
-            let work = move |core: Rc<Core<R>>| async move { core.append_markers(marker, keys).await };
-            results.extend(self.call(at, work).await);
+            let work = move |writer: Rc<Self>| async move { writer.append_markers(marker, keys).await };
+            results.extend(self.context.call(self, at, work).await);
         }
         results
     }
 
     /// Writes the marker to partitions on this core, and waits until the markers are committed.
     async fn append_markers(self: &Rc<Self>, marker: Marker, keys: Vec<PartitionKey>) -> MarkerResults {
-        let offsets = self.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
+        let offsets = self.context.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
         let (mut results, mut appended) = (MarkerResults::new(), Vec::new());
-        let deadline = self.monotonic().after(BUFFER_WAIT_MAX);
+        let deadline = self.context.monotonic().after(BUFFER_WAIT_MAX);
         for key in keys {
             if Some(key.topic) == offsets {
                 // The group coordinator must see the marker to apply or discard the transaction's offset commits.
-                let code = self.write_offsets_marker(key.index, marker).await;
+                let code = self.groups.write_offsets_marker(key.index, marker).await;
                 push_result(&mut results, key, code);
                 continue;
             }
             let result = loop {
-                match self.shard.appender().end_transaction(self.now(), key, marker) {
-                    Err(AppendError::Backpressure) if self.monotonic() < deadline => {
+                match self.shard.appender().end_transaction(self.context.now(), key, marker) {
+                    Err(AppendError::Backpressure) if self.context.monotonic() < deadline => {
                         self.shard.wait_for_capacity().await
                     }
                     other => break other,
@@ -161,6 +199,31 @@ impl<R: Runtime> Core<R> {
             push_result(&mut results, key, code);
         }
         results
+    }
+
+    /// Asks another broker to write transaction markers to partitions that it leads.
+    async fn write_remote_markers(
+        self: &Rc<Self>,
+        at: NodeId,
+        marker: Marker,
+        keys: Vec<PartitionKey>,
+    ) -> MarkerResults {
+        let build = move |request_id| RpcMessage::WriteMarkers { request_id, marker, keys };
+        match self.peers.request(at, RPC_TIMEOUT, build).await {
+            Some(RpcMessage::WriteMarkersResponse { results, .. }) => results,
+            _ => MarkerResults::new(),
+        }
+    }
+
+    pub(in crate::node) async fn handle_write_markers(
+        self: Rc<Self>,
+        from: NodeId,
+        request_id: u64,
+        marker: Marker,
+        keys: Vec<PartitionKey>,
+    ) {
+        let results = self.write_local_markers(marker, keys).await;
+        let _ = self.peers.send(from, RpcMessage::WriteMarkersResponse { request_id, results }.encode());
     }
 }
 

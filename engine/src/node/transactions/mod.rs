@@ -7,10 +7,12 @@
 //! | `run` | routes requests to the coordinator's core |
 //! | `markers` | writes commit and abort markers to a transaction's partitions |
 //! | `admission` | verifies transactional batches with the coordinator before they are appended |
-//! | `rpc` | marker writes and verification between brokers |
+//! | `rpc` | verification with a coordinator on another broker |
+//! | `error_codes` | maps coordinator errors to Kafka error codes |
 
 pub(crate) mod admission;
-pub(crate) mod machine;
+pub(crate) mod error_codes;
+mod machine;
 pub(crate) mod markers;
 pub(crate) mod rpc;
 pub(crate) mod run;

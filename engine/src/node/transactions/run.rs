@@ -6,10 +6,14 @@ use crate::base::{CoreId, LeaderEpoch};
 use crate::io::Runtime;
 use crate::metadata::Partition;
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
-use crate::node::control::ControlError;
+use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorNotReady;
-use crate::node::core::Core;
-use crate::node::requests::partition_lookup;
+use crate::node::coordinators::state::CoordinatorRuntime;
+use crate::node::peers::queues::PeerRpc;
+use crate::node::quorum::client::QuorumClient;
+use crate::node::quorum::error::ControlError;
+use crate::node::replicas::state::ReplicaManager;
+use crate::shard::Shard;
 use crate::txn::{
     ProducerIdAndEpoch, Transaction, TransactionError, TxnCoordinator, TxnOperation, TxnRequest,
 };
@@ -47,7 +51,35 @@ pub(crate) fn partition_of_transaction<'a>(
         .ok_or(CoordinatorNotReady::Unavailable)
 }
 
-impl<R: Runtime> Core<R> {
+/// Routes requests to transaction coordinators and verifies transactional batches.
+pub(in crate::node) struct Transactions<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) peers: Rc<PeerRpc<R>>,
+    pub(super) metadata: Rc<QuorumClient<R>>,
+    pub(super) replicas: Rc<ReplicaManager<R>>,
+    pub(super) coordinators: Rc<CoordinatorRuntime<R, TxnCoordinator>>,
+}
+
+impl<R: Runtime> Transactions<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
+        metadata: &Rc<QuorumClient<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
+        coordinators: &Rc<CoordinatorRuntime<R, TxnCoordinator>>,
+    ) -> Rc<Self> {
+        context.register(Transactions {
+            context: context.clone(),
+            shard: shard.clone(),
+            peers: peers.clone(),
+            metadata: metadata.clone(),
+            replicas: replicas.clone(),
+            coordinators: coordinators.clone(),
+        })
+    }
+
     /// The partition index and core of a transactional ID's coordinator.
     ///
     /// # Errors
@@ -56,37 +88,39 @@ impl<R: Runtime> Core<R> {
         &self,
         transactional_id: &str,
     ) -> Result<(i32, CoreId), CoordinatorNotReady> {
-        let catalog = self.catalog();
+        let catalog = self.context.catalog();
         let (partition, state) = partition_of_transaction(&catalog, transactional_id)?;
-        if !self.node.leads(state) {
+        if !self.context.node.leads(state) {
             return Err(CoordinatorNotReady::Unavailable);
         }
-        Ok((partition, self.node.core_of(state)))
+        Ok((partition, self.context.node.core_of(state)))
     }
 
     /// Sends a request to a transactional ID's coordinator on this broker, allocating a producer ID if it needs one.
     ///
     /// # Errors
     /// See [`TxnCoordinatorError`].
-    pub(crate) async fn call_txn_coordinator(
+    pub(in crate::node) async fn call_txn_coordinator(
         self: &Rc<Self>,
         mut request: TxnRequest,
     ) -> Result<ProducerIdAndEpoch, TxnCoordinatorError> {
         loop {
             let (partition, at) = self.coordinator_of_transaction(&request.transactional_id)?;
             let attempt = request.clone();
-            let work = move |core: Rc<Core<R>>| async move {
+            let work = move |transactions: Rc<Self>| async move {
                 // Another broker may learn of a new topic first. If its partition were added now, this broker would
                 // treat it as deleted and skip its marker.
-                if matches!(&attempt.operation, TxnOperation::AddPartitions { partitions, .. } if !core.all_partitions_exist(partitions))
+                if let TxnOperation::AddPartitions { partitions, .. } = &attempt.operation
+                    && !transactions.all_partitions_exist(partitions)
                 {
                     return Err(CoordinatorNotReady::Loading);
                 }
-                core.call_coordinator::<TxnCoordinator>(partition, attempt).await
+                transactions.coordinators.submit(partition, attempt).await
             };
-            match self.call(at, work).await? {
+            match self.context.call(self, at, work).await? {
                 Err(TransactionError::NeedsProducerId) => {
-                    let id = self.allocate_producer_id().await.map_err(TxnCoordinatorError::Control)?;
+                    let id =
+                        self.metadata.allocate_producer_id().await.map_err(TxnCoordinatorError::Control)?;
                     match &mut request.operation {
                         TxnOperation::InitProducerId { new_producer_id: fresh, .. }
                         | TxnOperation::EndTxn { new_producer_id: fresh, .. } => *fresh = Some(id),
@@ -101,8 +135,12 @@ impl<R: Runtime> Core<R> {
     }
 
     fn all_partitions_exist(&self, partitions: &[(String, i32)]) -> bool {
-        let catalog = self.catalog();
-        partitions.iter().all(|(topic, index)| partition_lookup::find(&catalog, topic, *index).is_ok())
+        let catalog = self.context.catalog();
+        partitions.iter().all(|(topic, index)| {
+            catalog.topic(topic).is_some_and(|entry| {
+                usize::try_from(*index).is_ok_and(|index| index < entry.topic.partitions.len())
+            })
+        })
     }
 
     /// Calls `inspect` with a transactional ID's coordinator on this broker. Returns the coordinator
@@ -110,30 +148,30 @@ impl<R: Runtime> Core<R> {
     ///
     /// # Errors
     /// See [`CoordinatorNotReady`].
-    pub(crate) async fn inspect_txn_coordinator<T: Send + 'static>(
+    pub(in crate::node) async fn inspect_txn_coordinator<T: Send + 'static>(
         self: &Rc<Self>,
         transactional_id: &str,
         inspect: impl FnOnce(&TxnCoordinator) -> T + Send + 'static,
     ) -> Result<(LeaderEpoch, T), CoordinatorNotReady> {
         let (partition, at) = self.coordinator_of_transaction(transactional_id)?;
-        let inspect = move |core: Rc<Core<R>>| async move {
-            let host = core.transactions.host(partition)?;
+        let inspect = move |transactions: Rc<Self>| async move {
+            let host = transactions.coordinators.host(partition)?;
             let epoch = host.epoch;
-            if core.shard.replica_log().follows(host.key, epoch) {
+            if transactions.replicas.has_stepped_down(host.key, epoch) {
                 return Err(CoordinatorNotReady::Unavailable);
             }
-            Ok((epoch, core.transactions.inspect(partition, inspect)?))
+            Ok((epoch, transactions.coordinators.inspect(partition, inspect)?))
         };
-        self.call(at, inspect).await
+        self.context.call(self, at, inspect).await
     }
 
     /// Lists this core's transactions that match `filter`. The flag is true if a coordinator is still loading.
-    pub(crate) fn transaction_list(
+    pub(in crate::node) fn transaction_list(
         &self,
         filter: impl Fn(&str, &Transaction) -> bool,
     ) -> (Vec<(String, Transaction)>, bool) {
         let mut list = Vec::new();
-        let all_loaded = self.transactions.inspect_all(|coordinator| {
+        let all_loaded = self.coordinators.inspect_all(|coordinator| {
             let found = coordinator.list().filter(|(id, transaction)| filter(id, transaction));
             list.extend(found.map(|(id, transaction)| (id.to_owned(), transaction.clone())));
         });

@@ -362,7 +362,8 @@ impl Machine {
         let groups =
             self.world.run_until(compare(clients.clone(), self.topics.clone(), self.commits.clone()))?;
         self.judge()?;
-        let groups_loaded: usize = clients.node.cores.iter().map(|core| core.group_list().0.len()).sum();
+        let groups_loaded: usize =
+            clients.node.cores.iter().map(|core| core.groups.group_list().0.len()).sum();
         self.story.groups_loaded += groups_loaded as u64;
         if self.scene.weather != Weather::Full {
             let shard = clients.node.cores[0].shard.clone();
@@ -441,7 +442,7 @@ fn move_one(clients: &Clients, draw: u64) {
         catalog.image().topics().flat_map(|topic| topic.keyed().map(|(key, _)| key)).collect();
     if !keys.is_empty() {
         let to = CoreId(random.index(cores.len()) as u16);
-        cores[random.index(cores.len())].move_partition(keys[random.index(keys.len())], to);
+        cores[random.index(cores.len())].mover.move_partition(keys[random.index(keys.len())], to);
     }
 }
 

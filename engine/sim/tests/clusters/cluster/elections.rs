@@ -97,8 +97,9 @@ fn a_change_that_others_may_still_make_is_not_said_to_be_not_made() {
 fn every_broker_has_its_turn_while_the_quorums_leader_changes_the_cluster_all_the_time() {
     for seed in 0..3 {
         let cluster = Cluster::start(seed);
-        let leads =
-            |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].leads_quorum();
+        let leads = |machine: &usize| {
+            cluster.nodes[*machine].as_ref().expect("it runs").cores[0].metadata.leads_quorum()
+        };
         let busy = (0..BROKERS).find(leads).expect("one leads");
         for number in 0..4 {
             let mut connection = cluster.connect(busy);

@@ -59,8 +59,11 @@ fn greetings_of_strangers() {
 #[test]
 fn frames_between_brokers() {
     let place = PartHeader { number: 7, is_last: true };
-    let frames =
-        [PeerFrame::Probe, PeerFrame::Part { place, bytes: b"anything" }, PeerFrame::Ack { through: 300 }];
+    let frames = [
+        PeerFrame::Probe,
+        PeerFrame::Part { header: place, bytes: b"anything" },
+        PeerFrame::Ack { through: 300 },
+    ];
     let sound = frames.map(|frame| frame.encode());
     check!().with_iterations(BRIEF).with_type::<Input>().for_each(|input| {
         let bytes = input.bytes(&sound, |_| {});

@@ -1,0 +1,102 @@
+//! Applies a committed metadata image to the components of a core.
+
+use std::rc::Rc;
+
+use super::catalog::TopicEntry;
+use super::core::Core;
+use super::quorum::publisher::MetadataListener;
+use crate::base::{Bug, CoreId, PartitionKey, planted};
+use crate::config::TopicSettings;
+use crate::io::Runtime;
+use crate::metadata::Image;
+
+impl<R: Runtime> Core<R> {
+    /// Applies a newer metadata image. It creates new local partitions, updates settings and roles, drops partitions
+    /// that moved to another core, and removes deleted ones. Their disk space is reclaimed in the background.
+    pub fn apply_image(self: &Rc<Self>, image: Image) {
+        let old = self.catalog();
+        if image.position() <= old.image().position() && old.image().cluster().is_some() {
+            return;
+        }
+        let sessions_changed = !old.image().sessions().eq(image.sessions());
+        let new = Rc::new(old.with_image(image, &self.node));
+        if new.broker() != old.broker() {
+            (self.apply_settings)(new.broker());
+        }
+        for entry in old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
+            self.groups.delete_topic_offsets(&entry.topic.name);
+            entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
+            for key in self.context.own_partitions(entry) {
+                let (core, topic) = (self.clone(), entry.topic.name.clone());
+                self.runtime.spawn(async move {
+                    if let Err(error) = core.shard.delete(key).await {
+                        tracing::error!(topic, %key, %error, "failed to remove the files of a deleted partition");
+                    }
+                });
+            }
+        }
+        for entry in new.topics_changed_from((!sessions_changed).then_some(&old)) {
+            match old.topic_by_id(entry.topic.id) {
+                None => {
+                    self.context.own_partitions(entry).for_each(|key| self.mover.host_partition(entry, key))
+                }
+                Some(before) if Rc::ptr_eq(before, entry) && !sessions_changed => continue,
+                Some(before) if Rc::ptr_eq(before, entry) => {}
+                Some(before) => {
+                    let old_partition_count = before.topic.partitions.len() as i32;
+                    let owns = |entry: &TopicEntry, key: PartitionKey| {
+                        self.node.core_of(&entry.topic.partitions[key.index as usize]) == self.id
+                    };
+                    let holds = |entry: &TopicEntry, key: PartitionKey| {
+                        // A quorum recovery can undo the creation of partitions.
+                        entry
+                            .topic
+                            .partitions
+                            .get(key.index as usize)
+                            .is_some_and(|state| self.node.has_replica(state))
+                    };
+                    let removed = self.context.own_partitions(before).filter(|&key| !holds(entry, key));
+                    removed.for_each(|key| self.mover.start_replica_removal(key));
+                    let moved = |key: &PartitionKey| holds(entry, *key) && !owns(entry, *key);
+                    for key in self.context.own_partitions(before).filter(moved) {
+                        // The planted bug spares core 0, whose metadata changes would otherwise never finish.
+                        if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
+                            return;
+                        }
+                        if !self.shard.host().complete_move_out(key) {
+                            // The move was committed, but the task that proposed it never learned the outcome.
+                            let partition = &entry.topic.partitions[key.index as usize];
+                            self.mover.move_partition(key, self.node.core_of(partition));
+                        }
+                    }
+                    for key in self.context.own_partitions(entry) {
+                        if key.index >= old_partition_count || !holds(before, key) {
+                            self.mover.host_partition(entry, key);
+                        } else if before.settings != entry.settings || !owns(before, key) {
+                            self.shard.update(key, TopicSettings::clone(&entry.settings));
+                        }
+                    }
+                }
+            }
+            self.context
+                .own_partitions(entry)
+                .for_each(|key| self.replicas.apply_replica_role(new.image(), entry, key));
+        }
+        self.replicas.update_partition_counts(&old, &new);
+        self.context.set_catalog(new);
+        self.reconcile_coordinators();
+        self.context.metadata_applied.notify();
+    }
+
+    /// Reconciles the group and transaction coordinators with the metadata.
+    pub(crate) fn reconcile_coordinators(self: &Rc<Self>) {
+        self.group_coordinators.reconcile();
+        self.txn_coordinators.reconcile();
+    }
+}
+
+impl<R: Runtime> MetadataListener for Core<R> {
+    fn on_image(self: Rc<Self>, image: Image) {
+        self.apply_image(image);
+    }
+}

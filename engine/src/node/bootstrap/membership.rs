@@ -1,0 +1,345 @@
+//! Determines at startup whether a broker creates, joins or resumes a cluster.
+//!
+//! A broker with stored metadata resumes its previous cluster and role. With an empty data directory, its settings
+//! decide:
+//! - If they name no other broker, it joins the cluster of a broker that connects within [`DISCOVERY_WINDOW`].
+//!   Otherwise it creates a cluster that others can join.
+//! - If they list it among several initial voters, it creates a cluster once it has reached all of them, or joins the
+//!   cluster that they already have.
+//! - If they name only other brokers, it joins the cluster of the first one that responds.
+//!
+//! A voter is identified by its broker id and directory id, so the quorum never relies on a vote that was lost with a
+//! replaced disk. The initial voters exchange their directory ids, and each derives the same voter set and cluster id
+//! from them.
+//!
+//! An initial voter with an empty directory may be bootstrapping with the others, finishing the bootstrap late, or
+//! restarting on a replaced disk. In the first two cases the others rely on its vote, so it must not join as an
+//! observer, and it needs all directory ids to tell the cases apart. However, a directory whose id was never sent to a
+//! bootstrapping voter cannot be in the voter set. Its broker joins the first cluster that it finds, without waiting
+//! for the remaining voters.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select, select_all};
+use uuid::Uuid;
+
+use super::metadata_repair::repair_metadata;
+use super::sole_voter::catch_up_sole_voter;
+use crate::base::{CoreId, LogRateLimiter, NodeId};
+use crate::controller::BrokerRegistration;
+use crate::io::{Address, DiskError, Network, Runtime};
+use crate::metadata::{
+    Belongs, Broker, BrokerSession, OpenError, ReplicaKey, belongs, bind, cluster_of, is_offered, offer,
+};
+use crate::node::peers::dial::{HANDSHAKE_TIMEOUT, RECONNECT_BACKOFF};
+use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
+use crate::node::peers::queues::PeerSetup;
+use crate::node::start::setup::Setup;
+use crate::peer::{
+    AcceptingBroker, ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker,
+    OutboundHandshake,
+};
+
+/// How long a broker with an empty directory listens before it creates a cluster alone. A running cluster dials a
+/// missing member at least every 3 s.
+const DISCOVERY_WINDOW: Duration = Duration::from_millis(3_200);
+
+/// The cluster that a broker belongs to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::node) struct Membership {
+    /// The cluster id to use if the stored metadata has none.
+    pub(in crate::node) cluster: Uuid,
+    /// The stored voter set. It is empty if this broker is an observer.
+    pub(in crate::node) voters: Vec<ReplicaKey>,
+    /// The incarnation that is starting. It is nil on a standalone broker.
+    pub(in crate::node) incarnation: Uuid,
+}
+
+/// The reason that a broker cannot join the cluster in its settings.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the fields are in the messages")]
+pub enum MembershipError {
+    #[error("failed to open the metadata: {0}{remedy}", remedy = .0.remedy())]
+    Metadata(#[from] OpenError),
+    #[error("failed to access the metadata: {0}")]
+    Disk(#[from] DiskError),
+    #[error(
+        "the data directory belongs to a standalone broker, and clusters are never merged: to keep its data, remove \
+         controller.quorum.voters and controller.quorum.bootstrap.servers here (empty brokers can then join its \
+         interbroker.listen); to join the other brokers, start with an empty directory"
+    )]
+    Standalone,
+}
+
+impl Membership {
+    /// The membership of a standalone broker, which has no inter-broker connections.
+    #[must_use]
+    pub(in crate::node) fn standalone(setup: &Setup) -> Membership {
+        Membership { cluster: setup.cluster, voters: vec![own_replica_key(setup)], incarnation: Uuid::nil() }
+    }
+
+    /// The data with which this incarnation registers in the cluster.
+    #[must_use]
+    pub(in crate::node) fn registration(&self, setup: &Setup, peers: &PeerSetup) -> BrokerRegistration {
+        let (directory, incarnation, cores) = (setup.directory, self.incarnation, setup.cores);
+        BrokerRegistration {
+            cluster: self.cluster,
+            node: setup.settings.node_id,
+            broker: Broker { rack: setup.settings.rack.clone(), endpoints: setup.endpoints() },
+            session: BrokerSession { directory, incarnation, cores, is_fenced: false },
+            address: peers.address.clone(),
+            unclean: setup.unclean,
+        }
+    }
+
+    /// Whether the broker is standalone.
+    #[must_use]
+    pub(in crate::node) fn is_standalone(&self) -> bool {
+        self.incarnation.is_nil()
+    }
+}
+
+fn own_replica_key(setup: &Setup) -> ReplicaKey {
+    ReplicaKey { node: setup.settings.node_id, directory: setup.directory }
+}
+
+fn sorted_ids(nodes: impl Iterator<Item = NodeId>) -> Vec<i32> {
+    let mut ids: Vec<i32> = nodes.map(|node| node.0).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// Finds the cluster that this broker belongs to. A broker that creates or joins a cluster waits here for its peers.
+///
+/// # Errors
+/// Fails if the metadata is inaccessible, or the settings conflict with the data directory.
+pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
+    runtime: &R,
+    disk: &R::Disk,
+    network: &N,
+    setup: &Setup,
+    peers: &PeerSetup,
+) -> Result<Membership, MembershipError> {
+    repair_metadata(runtime, disk, network, (setup, peers), handshake_identity(setup, peers)).await?;
+    catch_up_sole_voter(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
+    let own = own_replica_key(setup);
+    let named = || sorted_ids(peers.brokers.iter().map(|(node, _)| *node).chain([own.node]));
+    let is_initial_voter = !other_initial_voters(peers).is_empty();
+    let knows_others = !peers.brokers.is_empty() || peers.other_bootstrap_servers().next().is_some();
+    let joins = knows_others && !peers.is_listed_voter;
+    let (cluster, voters) = match belongs(disk).await? {
+        Belongs::Alone if is_initial_voter || joins => return Err(MembershipError::Standalone),
+        // The stored metadata has the cluster id.
+        Belongs::Observes => (Uuid::nil(), Vec::new()),
+        Belongs::To(voters) => {
+            let stored = sorted_ids(voters.iter().map(|voter| voter.node));
+            if is_initial_voter && peers.is_listed_voter && stored != named() {
+                let named = named();
+                tracing::info!(
+                    voters = ?stored,
+                    ?named,
+                    "the current voters differ from controller.quorum.voters, which lists only the initial voters; no \
+                     action is needed"
+                );
+            }
+            (if voters == [own] { setup.cluster } else { cluster_of(&voters) }, voters)
+        }
+        Belongs::Nowhere if is_initial_voter => {
+            tracing::info!(brokers = ?named(), "bootstrapping a new cluster; waiting for all initial voters");
+            let formed = bootstrap_cluster(runtime, disk, network, setup, peers).await?;
+            bind(disk, &formed.1).await?;
+            formed
+        }
+        Belongs::Nowhere if joins => {
+            let cluster = find_existing_cluster(runtime, network, setup, peers).await;
+            bind(disk, &[]).await?;
+            (cluster, Vec::new())
+        }
+        Belongs::Nowhere => {
+            let existing = runtime.limited(DISCOVERY_WINDOW, discover(runtime, network, setup, peers)).await;
+            let voters = if existing.is_some() { Vec::new() } else { vec![own] };
+            bind(disk, &voters).await?;
+            (existing.unwrap_or(setup.cluster), voters)
+        }
+        Belongs::Alone => {
+            // Other brokers may now rely on this voter, so it must never join another cluster, whatever its settings.
+            bind(disk, &[own]).await?;
+            (setup.cluster, vec![own])
+        }
+    };
+    Ok(Membership { cluster, voters, incarnation: peers.incarnation })
+}
+
+fn handshake_identity(setup: &Setup, peers: &PeerSetup) -> LocalBroker {
+    let ReplicaKey { node, directory } = own_replica_key(setup);
+    let (incarnation, cores) = (peers.incarnation, setup.cores);
+    LocalBroker { cluster: None, node, directory, epoch: None, incarnation, cores }
+}
+
+/// The other initial voters, if the settings list this broker as one.
+fn other_initial_voters(peers: &PeerSetup) -> Vec<(Option<NodeId>, &Address)> {
+    if peers.is_listed_voter {
+        peers.brokers.iter().map(|(node, address)| (Some(*node), address)).collect()
+    } else if peers.bootstrap.contains(&peers.address) {
+        peers.other_bootstrap_servers().map(|address| (None, address)).collect()
+    } else {
+        Vec::new()
+    }
+}
+
+/// Waits for evidence that this broker's cluster already exists, and returns its id. The first broker of a cluster that
+/// grew has no other broker in its settings, so a replaced disk looks like a first start.
+async fn discover<R: Runtime, N: Network>(
+    runtime: &R,
+    network: &N,
+    setup: &Setup,
+    peers: &PeerSetup,
+) -> Uuid {
+    let (myself, log_limiter) = (handshake_identity(setup, peers), LogRateLimiter::default());
+    // A peer without a cluster would count this directory among its initial voters.
+    let screen = async |peer: &ConnectingBroker| peer.cluster.is_none().then_some(HandshakeRefusal::Starting);
+    let incoming = async {
+        loop {
+            let link = network.accept().await;
+            let (acceptor, own) = (InboundHandshake::new(runtime.random_id()), (&myself, &peers.secret));
+            let handshake =
+                accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
+            let peer = runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.flatten();
+            if let Some(ConnectingBroker { cluster: Some(cluster), target_node: Some(_), node, .. }) = peer {
+                tracing::warn!(
+                    broker = node.0,
+                    "the data directory is empty, but a running cluster expects this broker; rejoining it"
+                );
+                return cluster;
+            }
+        }
+    };
+    if peers.other_bootstrap_servers().next().is_none() {
+        return incoming.await;
+    }
+    select(pin!(incoming), pin!(find_existing_cluster(runtime, network, setup, peers))).await.factor_first().0
+}
+
+/// Exchanges directory ids with the other initial voters. Returns the cluster id and the voter set, which is empty if
+/// they have already formed a cluster without this directory.
+async fn bootstrap_cluster<R: Runtime, N: Network>(
+    runtime: &R,
+    disk: &R::Disk,
+    network: &N,
+    setup: &Setup,
+    peers: &PeerSetup,
+) -> Result<(Uuid, Vec<ReplicaKey>), DiskError> {
+    let myself = handshake_identity(setup, peers);
+    let may_be_voter = Cell::new(is_offered(disk).await?);
+    let probes = async {
+        let all = other_initial_voters(peers).into_iter();
+        let mut pending: Vec<_> =
+            all.map(|target| Box::pin(probe_broker(runtime, network, &myself, peers, target))).collect();
+        let mut remotes = Vec::new();
+        while !pending.is_empty()
+            && (may_be_voter.get() || remotes.iter().all(|remote: &AcceptingBroker| remote.cluster.is_none()))
+        {
+            let (remote, _, rest) = select_all(pending).await;
+            remotes.push(remote);
+            pending = rest;
+        }
+        remotes
+    };
+    let log_limiter = LogRateLimiter::default();
+    // A peer without a cluster may make this directory a voter, so persist that fact before revealing the id.
+    let screen = async |peer: &ConnectingBroker| {
+        if peer.cluster.is_some() || may_be_voter.get() {
+            return None;
+        }
+        may_be_voter.set(true);
+        let offered = offer(disk).await;
+        if let Err(error) = &offered {
+            tracing::error!(%error, "failed to persist the bootstrap state; refusing the connection from another initial voter");
+        }
+        offered.is_err().then_some(HandshakeRefusal::Starting)
+    };
+    let accept_loop = async {
+        loop {
+            let link = network.accept().await;
+            let acceptor = InboundHandshake::new(runtime.random_id());
+            let own = (&myself, &peers.secret);
+            let handshake =
+                accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
+            runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+        }
+    };
+    let remotes = match select(pin!(probes), pin!(accept_loop)).await {
+        Either::Left((remotes, _)) => remotes,
+        Either::Right((never, _)) => never,
+    };
+    let others = remotes.iter().map(|remote| ReplicaKey { node: remote.node, directory: remote.directory });
+    let mut voters: Vec<ReplicaKey> = others.chain([own_replica_key(setup)]).collect();
+    voters.sort_unstable();
+    // Bootstrap servers may name one broker twice.
+    voters.dedup();
+    let cluster = cluster_of(&voters);
+    match remotes.iter().find_map(|remote| remote.cluster.filter(|other| *other != cluster)) {
+        Some(existing) => {
+            tracing::warn!(
+                "the other initial voters already formed a cluster in which this broker had a different data \
+                 directory; joining as an observer"
+            );
+            Ok((existing, Vec::new()))
+        }
+        None => Ok((cluster, voters)),
+    }
+}
+
+/// Returns the cluster id of the first configured broker that responds with one.
+async fn find_existing_cluster<R: Runtime, N: Network>(
+    runtime: &R,
+    network: &N,
+    setup: &Setup,
+    peers: &PeerSetup,
+) -> Uuid {
+    let myself = handshake_identity(setup, peers);
+    let named = peers.brokers.iter().map(|(node, address)| (Some(*node), address));
+    let all: Vec<(Option<NodeId>, &Address)> =
+        named.chain(peers.other_bootstrap_servers().map(|address| (None, address))).collect();
+    tracing::info!("the data directory is empty; contacting the configured brokers to join their cluster");
+    loop {
+        let probes =
+            all.iter().map(|target| Box::pin(probe_broker(runtime, network, &myself, peers, *target)));
+        let (remote, _, _) = futures_util::future::select_all(probes).await;
+        if let Some(cluster) = remote.cluster {
+            return cluster;
+        }
+        runtime.sleep(RECONNECT_BACKOFF).await;
+    }
+}
+
+/// Retries a handshake with another broker until it succeeds, and returns that broker's identity.
+async fn probe_broker<R: Runtime, N: Network>(
+    runtime: &R,
+    network: &N,
+    myself: &LocalBroker,
+    peers: &PeerSetup,
+    (node, address): (Option<NodeId>, &Address),
+) -> AcceptingBroker {
+    let mut last_error = None;
+    loop {
+        // Connection number 0 marks a probe. Regular connections are numbered from 1.
+        let (connection, nonce) = (0, runtime.random_id());
+        let target = DialTarget { node, core: CoreId(0) };
+        let initiator =
+            OutboundHandshake::new(myself, peers.secret.clone(), CoreId(0), connection, target, nonce);
+        let handshake = initiate_handshake(network, address, initiator);
+        match runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(PeerConnectError::TimedOut)) {
+            Ok((_, remote)) => return remote,
+            Err(error) if last_error.as_ref() != Some(&error) => {
+                let broker = node.map(|node| node.0);
+                tracing::info!(broker, %address, "waiting for another broker: {error}");
+                last_error = Some(error);
+            }
+            Err(_) => {}
+        }
+        runtime.sleep(RECONNECT_BACKOFF).await;
+    }
+}

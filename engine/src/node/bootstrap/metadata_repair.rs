@@ -1,0 +1,197 @@
+//! Replaces corrupt or missing metadata files by a copy from the active controller.
+//!
+//! This happens before the broker boots, because journal recovery drops the partitions that the metadata does not name.
+//! The directory keeps its id, so its replicas and its vote stay valid.
+
+use std::cell::RefCell;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+
+use crate::base::{CoreId, LogRateLimiter};
+use crate::io::{Address, BLOCK, Disk, Link, Network, Runtime};
+use crate::metadata::{
+    OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, has_journals, replace_metadata,
+};
+use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
+use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
+use crate::node::peers::queues::PeerSetup;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::quorum::metadata_copy::{CopyResponse, MetadataCopy, request_copy};
+use crate::node::start::setup::Setup;
+use crate::peer::{
+    ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
+    PeerFrame, ProtocolVersions,
+};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// After this time without a copy the broker logs the remedy, or exits if it knows no other broker.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Addresses of other brokers that are tried.
+const SOURCES_MAX: usize = 256;
+
+/// Returns once the metadata files are intact. A broker with corrupt files waits here for the active controller.
+///
+/// # Errors
+/// Fails on an I/O error, or if the files are corrupt and no other broker is known.
+pub(super) async fn repair_metadata<R: Runtime, N: Network>(
+    runtime: &R,
+    disk: &R::Disk,
+    network: &N,
+    (setup, peers): (&Setup, &PeerSetup),
+    myself: LocalBroker,
+) -> Result<(), OpenError> {
+    let error = match verify(disk, setup, peers).await {
+        Err(error) if error.is_corruption() => error,
+        verified => return verified,
+    };
+    tracing::error!(%error, "local metadata is corrupt; requesting a copy from the active controller");
+    let configured = peers.brokers.iter().map(|(_, address)| address).chain(peers.other_bootstrap_servers());
+    let sources = RefCell::new(configured.cloned().collect());
+    let repair = Repair { runtime, network, setup, peers, myself, sources };
+    match select(pin!(repair.run(disk)), pin!(repair.discover_sources())).await {
+        Either::Left((repaired, _)) => repaired,
+        Either::Right((never, _)) => match never {},
+    }
+}
+
+/// Checks the files. A sole voter needs nothing from `meta/quorum`, so that file is recreated for it.
+async fn verify<D: Disk>(disk: &D, setup: &Setup, peers: &PeerSetup) -> Result<(), OpenError> {
+    let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
+    let StoredMetadata { newest, ballot, .. } = StoredMetadata::read(disk).await?;
+    let last = newest.position();
+    let no_ballot = Err(OpenError::NoBallot { file: ballot_name() });
+    match ballot {
+        Some((ballot, voters)) if voters.len() > 1 && ballot.term < last.term => no_ballot,
+        Some(_) => Ok(()),
+        None if last.index == 0 && has_journals(disk).await? => Err(OpenError::Missing),
+        // A new directory, or that of a standalone broker.
+        None if last.index == 0 || (newest.cluster().is_some() && newest.sessions().len() == 0) => Ok(()),
+        None => {
+            let is_sole_founder = peers.brokers.is_empty()
+                && peers.other_bootstrap_servers().next().is_none()
+                && newest.cluster() == Some(setup.cluster);
+            let is_sole_voter = newest.voters().map_or(is_sole_founder, |set| set.all() == [own]);
+            if is_sole_voter { Ok(bind(disk, &[own]).await?) } else { no_ballot }
+        }
+    }
+}
+
+struct Repair<'a, R, N> {
+    runtime: &'a R,
+    network: &'a N,
+    setup: &'a Setup,
+    peers: &'a PeerSetup,
+    myself: LocalBroker,
+    sources: RefCell<Vec<Address>>,
+}
+
+impl<R: Runtime, N: Network> Repair<'_, R, N> {
+    async fn run(&self, disk: &R::Disk) -> Result<(), OpenError> {
+        let own = ReplicaKey { node: self.myself.node, directory: self.myself.directory };
+        let cluster = StartHistory::read(disk).await.map(|history| history.cluster);
+        // The metadata of another cluster would make this broker drop all its partitions.
+        let is_ours = |copy: &MetadataCopy| {
+            (cluster.is_some() && cluster == copy.image.cluster())
+                || copy.voters.contains(&own)
+                || copy.image.session(own.node).is_some_and(|session| session.directory == own.directory)
+        };
+        // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
+        // voter.
+        let myself = LocalBroker { cluster, ..self.myself };
+        let mut reported = self.runtime.monotonic();
+        loop {
+            let sources = self.sources.borrow().clone();
+            for address in &sources {
+                match self.request(&myself, address).await {
+                    Some(CopyResponse::Copy(copy)) if is_ours(&copy) => {
+                        let voters = if copy.voters.contains(&own) { &copy.voters[..] } else { &[] };
+                        replace_metadata(disk, &copy.image, &copy.ballot, voters).await?;
+                        tracing::info!(from = %address, index = copy.ballot.committed, "repaired local metadata");
+                        return Ok(());
+                    }
+                    Some(CopyResponse::Copy(_)) => {
+                        tracing::error!(%address, "ignored metadata of a cluster that does not know this data directory");
+                        self.runtime.sleep(REPORT_INTERVAL).await;
+                    }
+                    Some(CopyResponse::Redirect(controller)) => self.add_source(controller),
+                    None => {}
+                }
+            }
+            self.runtime.sleep(RETRY_INTERVAL).await;
+            // A read error may have been transient.
+            let error = match verify(disk, self.setup, self.peers).await {
+                Err(error) if error.is_corruption() => error,
+                verified => return verified,
+            };
+            if self.runtime.monotonic().since(reported) >= REPORT_INTERVAL {
+                if self.sources.borrow().is_empty() {
+                    return Err(error);
+                }
+                reported = self.runtime.monotonic();
+                tracing::error!(
+                    %error,
+                    "cannot repair local metadata: no active controller provided a copy. Start the other voters; if the \
+                     quorum is lost for good, run `ringlog cluster recover` on an intact broker"
+                );
+            }
+        }
+    }
+
+    async fn request(&self, myself: &LocalBroker, address: &Address) -> Option<CopyResponse> {
+        let (target, secret) = (DialTarget { node: None, core: CoreId(0) }, self.peers.secret.clone());
+        let initiator =
+            OutboundHandshake::new(myself, secret, CoreId(0), 0, target, self.runtime.random_id());
+        let (link, remote) = self
+            .runtime
+            .limited(HANDSHAKE_TIMEOUT, initiate_handshake(self.network, address, initiator))
+            .await?
+            .ok()?;
+        if remote.protocol < ProtocolVersions::REPLICA_RECOVERY {
+            return None;
+        }
+        request_copy(self.runtime, &link).await
+    }
+
+    fn add_source(&self, address: Address) {
+        let mut sources = self.sources.borrow_mut();
+        if sources.len() < SOURCES_MAX && !sources.contains(&address) {
+            sources.push(address);
+        }
+    }
+
+    /// Collects the addresses of brokers that dial this one: the first broker of a cluster has none in its settings.
+    async fn discover_sources(&self) -> std::convert::Infallible {
+        let log_limiter = LogRateLimiter::default();
+        loop {
+            let link = self.network.accept().await;
+            let announced = async {
+                // A broker without a cluster would take this directory for an empty one, and found a new cluster with
+                // it.
+                let screen = async |peer: &ConnectingBroker| {
+                    peer.cluster.is_none().then_some(HandshakeRefusal::Starting)
+                };
+                let (acceptor, own) =
+                    (InboundHandshake::new(self.runtime.random_id()), (&self.myself, &self.peers.secret));
+                accept_handshake(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic())
+                    .await?;
+                loop {
+                    if let PeerFrame::Part { bytes, .. } =
+                        PeerFrame::decode(&link.receive(BLOCK).await.ok()?).ok()?
+                    {
+                        return RpcMessage::decode(&Bytes::copy_from_slice(bytes)).ok();
+                    }
+                }
+            };
+            if let Some(Some(RpcMessage::AnnounceAddress(address))) =
+                self.runtime.limited(HANDSHAKE_TIMEOUT, announced).await
+            {
+                self.add_source(address);
+            }
+        }
+    }
+}

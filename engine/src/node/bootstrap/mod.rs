@@ -1,0 +1,11 @@
+//! Finds the cluster and repairs the local metadata at startup, before any core exists.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `membership` | creating or joining a cluster at startup |
+//! | `sole_voter` | checking that no broker has later metadata than the only voter |
+//! | `metadata_repair` | replacing corrupt metadata files with a copy from the active controller |
+
+pub(crate) mod membership;
+pub(crate) mod metadata_repair;
+pub(crate) mod sole_voter;

@@ -1,0 +1,57 @@
+//! Completes partition reassignments. After each metadata change, the active controller checks whether the new replicas
+//! have joined the ISR, so a reassignment survives a controller failover. It also raises the replication factor of the
+//! internal topics as brokers join.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::state::ClusterController;
+use crate::controller::{ControllerContext, complete_reassignments, raise_replication};
+use crate::io::Runtime;
+use crate::metadata::MetadataRecord;
+use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::node::quorum::change_log::ChangeCause;
+
+/// The check interval without metadata changes, in case this broker has become the active controller.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+impl<R: Runtime> ClusterController<R> {
+    /// Advances reassignments while this broker is the active controller. Runs on core 0 until the task is stopped.
+    pub(in crate::node) async fn run_reassignments(self: Rc<Self>) {
+        loop {
+            let metadata_applied = self.context.metadata_applied.wait();
+            if self.quorum.is_leader() && !self.reassignment_records(&self.context.catalog()).is_empty() {
+                let controller = self.clone();
+                let result = self
+                    .quorum
+                    .commit_change(ChangeCause::Reassignment, move |catalog| {
+                        (controller.reassignment_records(catalog), ())
+                    })
+                    .await;
+                if let Err(error) = result {
+                    tracing::warn!("failed to advance partition reassignments, retrying: {error}");
+                    self.context.runtime.sleep(POLL_INTERVAL).await;
+                }
+                continue;
+            }
+            self.context.wait_at_most(POLL_INTERVAL, metadata_applied).await;
+        }
+    }
+
+    fn reassignment_records(&self, catalog: &Catalog) -> Vec<MetadataRecord> {
+        let context = ControllerContext {
+            image: catalog.image(),
+            settings: catalog.broker(),
+            cores: self.context.node.cores,
+        };
+        let finished = complete_reassignments(context);
+        if !finished.is_empty() {
+            return finished;
+        }
+        let broker = catalog.broker();
+        let groups = raise_replication(context, OFFSETS_TOPIC, broker.groups.offsets_replication);
+        let transactions =
+            || raise_replication(context, TRANSACTIONS_TOPIC, broker.transactions.state_replication);
+        groups.or_else(transactions).into_iter().collect()
+    }
+}

@@ -1,0 +1,161 @@
+//! Routes messages from other cores and other brokers to the components that handle them.
+
+use std::rc::Rc;
+
+use super::controller::state::VoterCandidacy;
+use super::core::Core;
+use super::mailbox::message::CoreMessage;
+use super::peers::accept::DirectConnectionHandler;
+use super::peers::queues::PeerMessage;
+use super::peers::rpc_message::RpcMessage;
+use crate::base::CoreId;
+use crate::io::{Link, Runtime};
+use crate::peer::ConnectingBroker;
+
+impl<R: Runtime> Core<R> {
+    /// Handles messages from another core in the order in which they were sent.
+    pub async fn deliver(self: &Rc<Self>, from: CoreId, messages: Vec<CoreMessage>) {
+        for message in messages {
+            let work = self.begin_work();
+            match message {
+                CoreMessage::Append(append) => self.replicas.handle_cross_core_append(from, append),
+                CoreMessage::Credit(bytes) => self.context.mailbox.credit(from, bytes),
+                CoreMessage::Appended { op, part, bytes, result, lacks } => {
+                    self.context.mailbox.credit(from, bytes);
+                    self.context.mailbox.appended(op, part, result, &lacks);
+                }
+                CoreMessage::Release(loan) => self.fetch.release_loan(loan),
+                CoreMessage::Run(task) => self.context.run_task(task),
+                CoreMessage::Return(id, value) => self.context.mailbox.complete_call(id, value),
+            }
+            self.end_work(work).await;
+        }
+    }
+
+    /// Decodes and dispatches messages from other brokers until the task is stopped.
+    pub(super) async fn dispatch_peer_messages(self: Rc<Self>) {
+        loop {
+            let PeerMessage { from, core, bytes, incarnation } = self.peers.receive().await;
+            match RpcMessage::decode(&bytes) {
+                Ok(
+                    RpcMessage::Quorum(_)
+                    | RpcMessage::Propose { .. }
+                    | RpcMessage::ProposeResponse { .. }
+                    | RpcMessage::DiskProblem { .. }
+                    | RpcMessage::DiskFull
+                    | RpcMessage::Progress(_)
+                    | RpcMessage::Diverged { .. }
+                    | RpcMessage::AnnounceAddress(_)
+                    | RpcMessage::FetchMetadata { .. }
+                    | RpcMessage::FetchMetadataResponse { .. }
+                    | RpcMessage::Candidacy { .. }
+                    | RpcMessage::DescribeQuorum { .. }
+                    | RpcMessage::DescribeQuorumResponse { .. }
+                    | RpcMessage::QueryLogs { .. }
+                    | RpcMessage::LogEnds { .. }
+                    | RpcMessage::LogReports { .. }
+                    | RpcMessage::VerifyTxn { .. }
+                    | RpcMessage::VerifyTxnResponse { .. }
+                    | RpcMessage::WriteMarkers { .. }
+                    | RpcMessage::WriteMarkersResponse { .. },
+                ) if self.control.is_none() => {
+                    tracing::warn!(
+                        broker = from.0,
+                        core = self.id.0,
+                        "dropped an inter-broker control message that was not sent to core 0"
+                    );
+                }
+                // The voter's directory was replaced, or this broker has not yet learned that it is a voter.
+                Ok(RpcMessage::Quorum(_)) if !self.quorum().is_voter() => {}
+                Ok(RpcMessage::Quorum(message)) => {
+                    self.quorum().enqueue_raft_message(from, message, bytes.len()).await
+                }
+                Ok(RpcMessage::Propose { request_id, base, records }) => {
+                    let quorum = self.quorum().clone();
+                    self.runtime
+                        .spawn(async move { quorum.handle_proposal(from, request_id, base, records).await });
+                }
+                Ok(RpcMessage::DiskProblem { is_slow: false }) => {
+                    self.liveness().record_failed_disk(from, incarnation)
+                }
+                Ok(RpcMessage::DiskProblem { is_slow: true }) => self.liveness().record_slow_disk(from),
+                Ok(RpcMessage::DiskFull) => self.liveness().record_full_disk(from),
+                Ok(RpcMessage::Progress(report)) => self.quorum().handle_progress(from, report),
+                Ok(RpcMessage::Diverged { index }) => self.quorum().handle_diverged(from, index),
+                Ok(RpcMessage::AnnounceAddress(address)) => self.peers.record_peer_address(from, address),
+                Ok(RpcMessage::FetchMetadata { request_id, after }) => {
+                    self.runtime.spawn(self.quorum().clone().handle_fetch_metadata(from, request_id, after));
+                }
+                Ok(RpcMessage::Candidacy { may_vote, end }) => {
+                    let candidacy = VoterCandidacy { incarnation, may_vote, end, at: self.monotonic() };
+                    self.controller().record_candidacy(from, candidacy);
+                }
+                Ok(RpcMessage::DescribeQuorum { request_id }) => {
+                    if let Some(quorum) = self.quorum().local_quorum_description() {
+                        // The requester times out if the connection is down.
+                        let _ = self
+                            .peers
+                            .send(from, RpcMessage::DescribeQuorumResponse { request_id, quorum }.encode());
+                    }
+                }
+                Ok(RpcMessage::QueryLogs { request_id, keys }) => {
+                    self.runtime.spawn(self.controller().clone().respond_with_logs(from, request_id, keys));
+                }
+                Ok(RpcMessage::VerifyTxn { request_id, request }) => {
+                    self.runtime.spawn(
+                        self.transactions.clone().handle_confirm_partitions(from, request_id, request),
+                    );
+                }
+                Ok(RpcMessage::WriteMarkers { request_id, marker, keys }) => {
+                    self.runtime
+                        .spawn(self.markers.clone().handle_write_markers(from, request_id, marker, keys));
+                }
+                Ok(
+                    response @ (RpcMessage::VerifyTxnResponse { request_id, .. }
+                    | RpcMessage::WriteMarkersResponse { request_id, .. }),
+                ) => {
+                    self.peers.complete_request(request_id, response);
+                }
+                Ok(
+                    response @ (RpcMessage::ProposeResponse { request_id, .. }
+                    | RpcMessage::FetchMetadataResponse { request_id, .. }
+                    | RpcMessage::DescribeQuorumResponse { request_id, .. }
+                    | RpcMessage::LogEnds { request_id, .. }
+                    | RpcMessage::LogReports { request_id, .. }),
+                ) => {
+                    self.peers.complete_request(request_id, response);
+                    // The senders of these requests wait in `MetadataQuorum::wait_until`.
+                    self.quorum().wake_waiters();
+                }
+                Ok(RpcMessage::Audit(events)) => self.runtime.spawn(self.clone().handle_audit_events(events)),
+                Ok(RpcMessage::Replicate(request)) => {
+                    self.follower.handle_replicate_request((from, core), request)
+                }
+                Ok(RpcMessage::ReplicateResponse(response)) => {
+                    self.replicas.handle_replicate_response((from, core), response)
+                }
+                Ok(RpcMessage::Repair(request)) => {
+                    self.runtime.spawn(self.repair.clone().handle_repair_request((from, core), request))
+                }
+                Ok(RpcMessage::VerifyLog(request)) => {
+                    self.runtime.spawn(self.repair.clone().handle_verify_log((from, core), request))
+                }
+                Ok(RpcMessage::LogVerified(response)) => self.repair.handle_log_verified(from, &response),
+                Ok(RpcMessage::RepairResponse(response)) => {
+                    self.runtime.spawn(self.repair.clone().handle_repair_response((from, core), response))
+                }
+                Err(error) => {
+                    tracing::warn!(broker = from.0, %error, "dropped an undecodable message from another broker; check that the broker versions are compatible")
+                }
+            }
+        }
+    }
+}
+
+impl<R: Runtime> DirectConnectionHandler for Core<R> {
+    async fn serve_direct(&self, peer: &ConnectingBroker, link: &impl Link) {
+        if let Some(control) = &self.control {
+            control.quorum.serve_metadata_copy(peer, link).await;
+        }
+    }
+}

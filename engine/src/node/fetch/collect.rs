@@ -1,0 +1,226 @@
+//! Reads partitions of one core for a fetch.
+//!
+//! | source of the batches | the response holds |
+//! |---|---|
+//! | memory | slices of the log's buffers within the lease budget, otherwise copies |
+//! | disk, one partition | the read buffers, up to [`STEP_BYTES`], otherwise copies |
+//! | disk, several partitions | copies |
+//!
+//! Disk reads wait for buffers that all readers on the core share. Fetches that held some buffers while waiting for
+//! more could deadlock, so a read of several partitions copies the records and releases each buffer. The core that
+//! serves the fetch reserves memory for those copies before the first read.
+
+use std::cell::{Cell, RefCell};
+
+use futures_util::future::join_all;
+use smallvec::SmallVec;
+
+use super::state::FetchPlanner;
+use super::types::PartitionReadRequest;
+use crate::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
+use crate::log::index::AbortedTxn;
+use crate::node::connection::leases::LeaseGuard;
+use crate::shard::{FetchError, Isolation, LogBounds, MemoryRead};
+
+/// The number of partitions that one fetch reads from disk concurrently on one core.
+const CONCURRENT_READS_MAX: usize = 16;
+
+/// The number of bytes read from a partition before they are copied. A larger batch is still read whole.
+pub(crate) const STEP_BYTES: usize = 1024 * 1024;
+
+/// Slices with a smaller average size in bytes are copied, which is cheaper than sending many tiny slices.
+const SLICE_BYTES_MIN: usize = 2 * 1024;
+
+/// Options for reading the partitions of one core for a fetch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FetchReadOptions {
+    /// The first partition returns at least one batch regardless of its size limit, provided that the batch is in
+    /// memory or `is_only_read` applies.
+    pub(crate) at_least_one: bool,
+    /// The fetch reads no other partition before it sends the response or copies these records, so it can keep the disk
+    /// read buffers without risking a deadlock.
+    pub(crate) is_only_read: bool,
+}
+
+/// The result of reading one partition, on the core that hosts it.
+pub(crate) struct CollectedPartition<R: Runtime> {
+    /// The partition's offset bounds at the time of the read.
+    pub(crate) bounds: LogBounds,
+    pub(crate) records: CollectedRecords<R>,
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
+    pub(crate) aborted: Vec<AbortedTxn>,
+}
+
+/// Whole batches, in order.
+pub(crate) enum CollectedRecords<R: Runtime> {
+    /// Slices of the buffers that already hold the batches.
+    Pinned(SmallVec<[Slice<Chunk<R>>; 4]>),
+    Copied(Vec<Vec<u8>>),
+}
+
+/// An upper bound on the bytes that the slices pin. Each slice keeps its whole read buffer alive.
+fn pinned_bytes<C>(slices: &[Slice<C>]) -> usize {
+    slices.len() * IO_BYTES_MAX
+}
+
+impl<R: Runtime> FetchPlanner<R> {
+    /// Reads partitions of this core, each up to its own limit. Log buffers that the result pins are
+    /// charged to `lease`.
+    pub(super) async fn collect_partitions(
+        &self,
+        requests: &[PartitionReadRequest],
+        options: FetchReadOptions,
+        lease: &mut LeaseGuard,
+    ) -> Vec<Result<CollectedPartition<R>, FetchError>> {
+        let mut allowed = self.leases.allowance();
+        let mut results = Vec::with_capacity(requests.len());
+        for (index, request) in requests.iter().enumerate() {
+            results.push(
+                self.collect_from_memory(request, options.at_least_one && index == 0, &mut allowed, lease)
+                    .await,
+            );
+        }
+        let cold: Vec<usize> = (0..requests.len()).filter(|&index| results[index].is_none()).collect();
+        if let ([index], true) = (&cold[..], options.is_only_read) {
+            let pinned_max = self.leases.allowance_from_disk();
+            let read = self.collect_from_disk(&requests[*index], options.at_least_one, pinned_max).await;
+            if let Ok(CollectedPartition { records: CollectedRecords::Pinned(slices), .. }) = &read {
+                lease.grow(pinned_bytes(slices));
+            }
+            results[*index] = Some(read);
+        } else {
+            let (next, results) = (Cell::new(0), RefCell::new(&mut results));
+            let worker = async || {
+                while let Some(&index) = cold.get(next.replace(next.get() + 1)) {
+                    let read = self.collect_from_disk(&requests[index], false, 0).await;
+                    results.borrow_mut()[index] = Some(read);
+                }
+            };
+            join_all((0..CONCURRENT_READS_MAX.min(cold.len())).map(|_| worker())).await;
+        }
+        results.into_iter().map(|read| read.expect("every partition was read")).collect()
+    }
+
+    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their
+    /// offset on the original.
+    fn consumer_error(&self, request: &PartitionReadRequest, error: FetchError) -> FetchError {
+        match error {
+            FetchError::Quarantined(range) if self.repair.expects_repair(request.key, &range) => {
+                FetchError::Repairing(range)
+            }
+            FetchError::OutOfRange(bounds)
+                if request.from >= bounds.log_start && self.replicas.may_lack_log_end(request.key) =>
+            {
+                FetchError::Moved
+            }
+            error => error,
+        }
+    }
+
+    /// Reads a partition from memory. Returns `None` if the records must be read from disk.
+    async fn collect_from_memory(
+        &self,
+        request: &PartitionReadRequest,
+        at_least_one: bool,
+        allowed: &mut usize,
+        lease: &mut LeaseGuard,
+    ) -> Option<Result<CollectedPartition<R>, FetchError>> {
+        let mut slices = SmallVec::new();
+        let (limits, push) = ((request.bytes_max, at_least_one), |slice| slices.push(slice));
+        let (bounds, bytes, aborted) = match self.shard.reader().read_from_memory(
+            request.isolation,
+            request.key,
+            request.from,
+            limits,
+            push,
+        ) {
+            Err(error) => return Some(Err(self.consumer_error(request, error))),
+            Ok((MemoryRead::NotInMemory(_), _)) => return None,
+            Ok((MemoryRead::Served { bounds, bytes, .. }, aborted)) => (bounds, bytes, aborted),
+        };
+        // No memory was reserved for copying a batch that exceeds the partition's limit.
+        let keep = bytes > request.bytes_max
+            || (bytes <= *allowed && bytes >= slices.len() * SLICE_BYTES_MIN)
+            || slices.len() <= 1 && bytes <= *allowed;
+        let records = if keep {
+            *allowed = allowed.saturating_sub(bytes);
+            lease.grow(bytes);
+            CollectedRecords::Pinned(slices)
+        } else {
+            CollectedRecords::Copied(vec![self.copy_slices(&slices).await])
+        };
+        Some(Ok(CollectedPartition { bounds, records, aborted }))
+    }
+
+    /// Reads a partition, starting on disk, up to its size limit or the end of the readable log. The records stay in
+    /// the read buffers if a single read returned them all and pins at most `pinned_max` bytes, or if the first batch
+    /// exceeds the size limit. Otherwise they are copied.
+    async fn collect_from_disk(
+        &self,
+        request: &PartitionReadRequest,
+        at_least_one: bool,
+        pinned_max: usize,
+    ) -> Result<CollectedPartition<R>, FetchError> {
+        let (mut next, mut remaining, mut step) = (request.from, request.bytes_max, STEP_BYTES);
+        let mut copies = Vec::new();
+        let mut bounds = None;
+        let mut aborted = Vec::new();
+        loop {
+            step = step.min(remaining);
+            let needs_batch = at_least_one && copies.is_empty();
+            let read = match request.isolation {
+                Isolation::ReadUncommitted => self.shard.read(request.key, next, step, needs_batch).await,
+                Isolation::ReadCommitted => {
+                    self.shard.read_committed(request.key, next, step, needs_batch).await
+                }
+            };
+            let fetched = match read {
+                Ok(fetched) => fetched,
+                // Return the records read so far. The next fetch starts at the failing offset and gets the error.
+                Err(_) if !copies.is_empty() => break,
+                Err(error) => return Err(self.consumer_error(request, error)),
+            };
+            // The log may grow between reads. Use the latest bounds, so that they cover all returned records.
+            let bounds = *bounds.insert(fetched.bounds);
+            let covers = step >= remaining;
+            if fetched.bytes == 0 && fetched.full && !covers {
+                step *= 2;
+                continue;
+            }
+            let from = std::mem::replace(&mut next, fetched.next);
+            // A transaction that began before this read also overlaps the previous read, which has already listed it.
+            aborted
+                .extend(fetched.aborted.into_iter().filter(|more| copies.is_empty() || more.first >= from));
+            remaining = remaining.saturating_sub(fetched.bytes);
+            // A read also ends where its segment does.
+            let last = (fetched.full && covers)
+                || fetched.bytes == 0
+                || next >= fetched.bounds.end_for(request.isolation);
+            let keep =
+                (last && pinned_bytes(&fetched.slices) <= pinned_max) || fetched.bytes > request.bytes_max;
+            if keep && copies.is_empty() {
+                return Ok(CollectedPartition {
+                    bounds,
+                    records: CollectedRecords::Pinned(fetched.slices),
+                    aborted,
+                });
+            }
+            copies.push(self.copy_slices(&fetched.slices).await);
+            if last {
+                break;
+            }
+        }
+        let bounds = bounds.expect("at least one read succeeded");
+        Ok(CollectedPartition { bounds, records: CollectedRecords::Copied(copies), aborted })
+    }
+
+    async fn copy_slices(&self, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
+        for slice in slices {
+            let work = self.context.begin_work();
+            bytes.extend_from_slice(slice);
+            self.context.end_work(work).await;
+        }
+        bytes
+    }
+}

@@ -1,0 +1,274 @@
+//! Executes a fetch: peeks at its partitions, waits for data, reserves memory and reads in rounds.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use smallvec::SmallVec;
+use wire::fetch::Request;
+
+use super::collect::FetchReadOptions;
+use super::plan::{ByteBudget, FetchScratch, FetchSessionMode, plan_round};
+use super::state::FetchPlanner;
+use super::target::FetchTarget;
+use super::types::PartitionReadResult;
+use crate::base::CoreId;
+use crate::io::Runtime;
+use crate::node::connection::leases::{LeaseGuard, ResponseLeases};
+use crate::node::connection::piece::RecordBytes;
+use crate::node::limits::WATCHED_PARTITIONS_MAX;
+use crate::node::purgatory::fetch::DelayedFetch;
+use crate::shard::FetchError;
+
+/// The upper limit on a request's `max_wait_ms`.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The polling interval of a fetch that has too many partitions to watch them all.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The largest response that is assembled synchronously, without yielding, in bytes.
+const FAST_PATH_BYTES_MAX: usize = 1024 * 1024;
+
+/// Another round of partitions is read while at least `1 / EXTRA_ROUND_DIVISOR` of the reservation is unused. Space
+/// can be left over because partition sizes are only estimates until they are read.
+const EXTRA_ROUND_DIVISOR: usize = 4;
+
+fn bytes_available(targets: &[FetchTarget]) -> u64 {
+    targets.iter().map(|t| t.available.min(t.bytes_max as u64)).sum()
+}
+
+impl<R: Runtime> FetchPlanner<R> {
+    /// Returns the response size limit: the smaller of the client's and the broker's.
+    fn bytes_max(&self, request: &Request<'_>) -> usize {
+        let broker = self.context.catalog().broker().fetch_bytes_max as usize;
+        usize::try_from(request.max_bytes).unwrap_or(0).min(broker)
+    }
+
+    /// Returns the request's `min_bytes`, capped at the size that a response can reach.
+    fn bytes_min(&self, request: &Request<'_>) -> u64 {
+        let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
+        min_bytes.min(self.bytes_max(request)).min(self.copy_budget.response_bytes_max()) as u64
+    }
+
+    /// Reads all partitions from this core's memory. Returns `None`, having read nothing, if the fetch needs the
+    /// asynchronous path.
+    pub(in crate::node) fn read_now(
+        self: &Rc<Self>,
+        request: &Request<'_>,
+        mode: FetchSessionMode,
+        scratch: &mut FetchScratch<R>,
+    ) -> Option<LeaseGuard> {
+        let targets = &mut scratch.targets;
+        if targets.iter().any(|t| t.core != self.context.id || t.error.is_some()) {
+            return None;
+        }
+        self.peek_local(targets);
+        let cold = |t: &FetchTarget| t.error.is_some() || (t.available > 0 && !t.is_hot);
+        let available = bytes_available(targets);
+        if available < self.bytes_min(request).max(1) || targets.iter().any(cold) {
+            return None;
+        }
+        let response_limit = self.bytes_max(request);
+        let estimate = response_limit.min(usize::try_from(available).unwrap_or(usize::MAX));
+        if estimate > FAST_PATH_BYTES_MAX.min(self.leases.allowance()) {
+            return None;
+        }
+        let mut lease = self.leases.charge(estimate);
+        // Start from the response limit instead of the estimate, so that an oversized first batch does not use up the
+        // shares of the other partitions.
+        let budget = ByteBudget::new(response_limit, scratch.choose_first(mode).unwrap_or(0));
+        let FetchScratch { targets, pieces, .. } = scratch;
+        let mut is_first = true;
+        budget.distribute(targets, |_, target, limit| {
+            let read = self.read_hot(target.read_request(limit), std::mem::take(&mut is_first), pieces);
+            target.apply_read(read.map(|read| read.expect("records were in memory when peeked")))
+        });
+        lease.resize(targets.iter().map(|t| t.bytes).sum());
+        Some(lease)
+    }
+
+    /// Waits until enough data is available or `max_wait_ms` has elapsed. Returns whether the fetch had to wait.
+    pub(in crate::node) async fn wait_for_data(
+        self: &Rc<Self>,
+        request: &Request<'_>,
+        targets: &mut [FetchTarget],
+    ) -> bool {
+        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
+        let deadline = self.context.runtime.now().mono.after(wait);
+        let enough = self.bytes_min(request);
+        self.peek(targets).await;
+        let ready = |targets: &[FetchTarget]| {
+            let nothing_to_wait_for = targets.iter().all(|t| t.is_skipped);
+            nothing_to_wait_for
+                || targets.iter().any(FetchTarget::is_urgent)
+                || bytes_available(targets) >= enough
+        };
+        if wait.is_zero() || ready(targets) {
+            return false;
+        }
+        self.context.counters.fetch_parked.add(1);
+        let delayed = self.delay(targets);
+        loop {
+            let changed = delayed.signal().wait();
+            // Peek again, because changes made before the wait was registered do not signal it.
+            self.peek(targets).await;
+            let now = self.context.runtime.now().mono;
+            if ready(targets) || self.context.is_stopping() || now >= deadline {
+                return true;
+            }
+            let all_watched = targets.len() <= WATCHED_PARTITIONS_MAX;
+            let limit =
+                if all_watched { deadline.since(now) } else { deadline.since(now).min(POLL_INTERVAL) };
+            self.context.wait_at_most(limit, changed).await;
+        }
+    }
+
+    /// Reads the available records. Returns the response's leases and whether any read went to this core's disk.
+    pub(in crate::node) async fn read(
+        self: &Rc<Self>,
+        request: &Request<'_>,
+        mode: FetchSessionMode,
+        scratch: &mut FetchScratch<R>,
+    ) -> (ResponseLeases, bool) {
+        let first_index = scratch.choose_first(mode);
+        let FetchScratch { targets, pieces, .. } = scratch;
+        let mut log = self.leases.charge(0);
+        let Some(first_index) = first_index else { return (ResponseLeases { log, copies: None }, false) };
+        let requested =
+            self.bytes_max(request).min(usize::try_from(bytes_available(targets)).unwrap_or(usize::MAX));
+        let mut reservation = match self.copy_budget.try_reserve(requested) {
+            Some(reservation) => reservation,
+            None => {
+                self.context.counters.fetch_lease_waits.add(1);
+                self.copy_budget.reserve(requested).await
+            }
+        };
+        let is_cold = |target: &FetchTarget| {
+            target.core == self.context.id && !self.shard.reader().is_in_memory(target.key, target.from)
+        };
+        let mut any_cold = false;
+        let mut budget = ByteBudget::new(reservation.bytes(), first_index);
+        let mut round = plan_round(targets, budget);
+        let first_limit = round.first().map_or(0, |(_, limit)| *limit);
+        let mut whole = true;
+        loop {
+            any_cold |= round.iter().any(|&(index, _)| is_cold(&targets[index]));
+            let alone = round.len() == 1;
+            let options = FetchReadOptions { at_least_one: std::mem::take(&mut whole), is_only_read: alone };
+            for (index, result) in self.read_round(targets, &round, options, &mut log).await {
+                budget.spend(targets[index].apply_read_into(pieces, result));
+            }
+            if budget.remaining() < reservation.bytes() / EXTRA_ROUND_DIVISOR {
+                break;
+            }
+            round = plan_round(targets, budget);
+            if round.is_empty() {
+                break;
+            }
+            if alone {
+                self.copy_and_unpin(pieces, &mut log).await;
+            }
+        }
+        // When read together with others, the first partition returns nothing if its first batch exceeds its limit. Read
+        // it again on its own, because it must return at least one batch.
+        if targets[first_index].bytes == 0 && targets[first_index].is_readable() {
+            let options = FetchReadOptions { at_least_one: true, is_only_read: true };
+            for (index, result) in self.read_round(targets, &[(first_index, 0)], options, &mut log).await {
+                targets[index].apply_read_into(pieces, result);
+            }
+        }
+        // An oversized batch would pin buffers that other reads need until this client has received it, so copy it if the
+        // budget allows.
+        if targets[first_index].bytes > first_limit
+            && let kept = pieces.iter().map(|piece| piece.bytes().len()).sum()
+            && self.copy_budget.try_reserve(kept).is_some_and(|more| more.bytes() == kept)
+        {
+            self.copy_and_unpin(pieces, &mut log).await;
+        }
+        let copied =
+            |piece: &RecordBytes<R>| if let RecordBytes::Copied(bytes) = piece { bytes.len() } else { 0 };
+        reservation.resize(pieces.iter().map(copied).sum());
+        (ResponseLeases { log, copies: Some(reservation) }, any_cold)
+    }
+
+    /// Reads one round of partitions concurrently on their cores. Only the first entry of `round` may exceed its limit.
+    async fn read_round(
+        self: &Rc<Self>,
+        targets: &[FetchTarget],
+        round: &[(usize, usize)],
+        options: FetchReadOptions,
+        log: &mut LeaseGuard,
+    ) -> Vec<(usize, Result<PartitionReadResult<R>, FetchError>)> {
+        let first_core = round.first().map(|&(index, _)| targets[index].core);
+        let entries_on = |owner: CoreId| round.iter().filter(move |(index, _)| targets[*index].core == owner);
+        let requested = |owner| {
+            entries_on(owner).map(|&(index, limit)| targets[index].read_request(limit)).collect::<Vec<_>>()
+        };
+        let options = |owner| FetchReadOptions {
+            at_least_one: options.at_least_one && first_core == Some(owner),
+            ..options
+        };
+        let mut cores = self.other_cores(targets);
+        cores.push(self.context.id);
+        cores.retain(|owner| entries_on(*owner).next().is_some());
+        let responses =
+            join_all(cores.iter().map(|&owner| self.read_on_core(owner, requested(owner), options(owner))))
+                .await;
+        let mut results = Vec::with_capacity(round.len());
+        for (owner, response) in cores.into_iter().zip(responses) {
+            log.merge(response.lease);
+            results.extend(entries_on(owner).map(|(index, _)| *index).zip(response.reads));
+        }
+        results
+    }
+
+    /// Copies the response's record bytes to the heap and releases the log memory that they pinned.
+    async fn copy_and_unpin(&self, pieces: &mut [RecordBytes<R>], log: &mut LeaseGuard) {
+        for piece in pieces.iter_mut().filter(|piece| !matches!(piece, RecordBytes::Copied(_))) {
+            let work = self.context.begin_work();
+            *piece = RecordBytes::Copied(Rc::new(piece.bytes().to_vec()));
+            self.context.end_work(work).await;
+        }
+        log.resize(0);
+    }
+
+    /// Returns the other cores that own partitions of this fetch, sorted and deduplicated.
+    fn other_cores(&self, targets: &[FetchTarget]) -> SmallVec<[CoreId; 4]> {
+        let mut cores: SmallVec<[CoreId; 4]> = SmallVec::new();
+        for target in targets.iter().filter(|t| t.error.is_none() && t.core != self.context.id) {
+            if let Err(at) = cores.binary_search(&target.core) {
+                cores.insert(at, target.core);
+            }
+        }
+        cores
+    }
+
+    /// Refreshes the offsets and available bytes of this core's partitions, without reading records.
+    fn peek_local(&self, targets: &mut [FetchTarget]) {
+        for target in targets.iter_mut().filter(|t| t.error.is_none() && t.core == self.context.id) {
+            target.apply_peek(self.replicas.peek_for_consumer(target.position()));
+        }
+    }
+
+    /// Refreshes the offsets and available bytes of all partitions, on every core.
+    async fn peek(self: &Rc<Self>, targets: &mut [FetchTarget]) {
+        self.peek_local(targets);
+        for owner in self.other_cores(targets) {
+            let mut remote: Vec<&mut FetchTarget> =
+                targets.iter_mut().filter(|t| t.error.is_none() && t.core == owner).collect();
+            let requested = remote.iter().map(|t| t.position()).collect();
+            let peeked = self.peek_all(owner, requested).await;
+            remote.iter_mut().zip(peeked).for_each(|(target, peeked)| target.apply_peek(peeked));
+        }
+    }
+
+    /// Registers a delayed fetch that watches the partitions on their owning cores.
+    fn delay(self: &Rc<Self>, targets: &[FetchTarget]) -> DelayedFetch<R> {
+        let mut delayed = self.purgatory.delay_fetch();
+        for owner in std::iter::once(self.context.id).chain(self.other_cores(targets)) {
+            delayed
+                .watch(owner, targets.iter().filter(|t| t.error.is_none() && t.core == owner).map(|t| t.key));
+        }
+        delayed
+    }
+}

@@ -1,0 +1,19 @@
+//! [`FetchPlanner`](state::FetchPlanner) plans and executes the reads of a fetch, on this core or on others.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `state` | the state of `FetchPlanner` |
+//! | `types` | the request and result of a partition read, and the buffers lent to other cores |
+//! | `read` | reads locally, or borrows buffers from the core that hosts the partitions |
+//! | `collect` | which batches are sent from the log's buffers and which are copied |
+//! | `target` | the state of one partition during a fetch |
+//! | `plan` | the read order and the byte budget |
+//! | `execute` | waiting for data, reserving memory and reading in rounds |
+
+pub(crate) mod collect;
+mod execute;
+pub(crate) mod plan;
+pub(crate) mod read;
+pub(crate) mod state;
+pub(crate) mod target;
+pub(crate) mod types;

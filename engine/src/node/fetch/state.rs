@@ -1,0 +1,69 @@
+//! The state of the fetch planner.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use slab::Slab;
+
+use super::types::OpenLoan;
+use crate::io::Runtime;
+use crate::node::connection::leases::LeaseBudget;
+use crate::node::context::CoreContext;
+use crate::node::purgatory::state::Purgatory;
+use crate::node::repair::state::ReplicaRepair;
+use crate::node::replicas::state::ReplicaManager;
+use crate::shard::Shard;
+
+/// Plans the reads of a fetch within its byte budget, and executes them on the cores that host the partitions.
+pub(in crate::node) struct FetchPlanner<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) purgatory: Rc<Purgatory<R>>,
+    pub(super) replicas: Rc<ReplicaManager<R>>,
+    pub(super) repair: Rc<ReplicaRepair<R>>,
+    pub(super) leases: Rc<LeaseBudget>,
+    pub(super) copy_budget: Rc<LeaseBudget>,
+    /// Fetched records whose buffers are lent to other cores.
+    pub(super) loans: RefCell<Slab<OpenLoan<R>>>,
+}
+
+impl<R: Runtime> FetchPlanner<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        purgatory: &Rc<Purgatory<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
+        repair: &Rc<ReplicaRepair<R>>,
+        leases: &Rc<LeaseBudget>,
+        copy_budget: &Rc<LeaseBudget>,
+    ) -> Rc<Self> {
+        context.register(FetchPlanner {
+            context: context.clone(),
+            shard: shard.clone(),
+            purgatory: purgatory.clone(),
+            replicas: replicas.clone(),
+            repair: repair.clone(),
+            leases: leases.clone(),
+            copy_budget: copy_budget.clone(),
+            loans: RefCell::default(),
+        })
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        assert!(
+            self.loans.borrow().iter().all(|(_, (slices, _))| !slices.is_empty()),
+            "a loan holds no buffers"
+        );
+    }
+
+    /// Frees the buffers that another core has returned.
+    pub(in crate::node) fn release_loan(&self, loan: usize) {
+        self.loans.borrow_mut().remove(loan);
+    }
+
+    /// Whether another core still references buffers of this core.
+    pub(in crate::node) fn has_loans(&self) -> bool {
+        !self.loans.borrow().is_empty()
+    }
+}

@@ -1,0 +1,148 @@
+//! The state of one partition during a fetch.
+
+use std::ops::Range;
+
+use wire::{ErrorCode, LeaderIdAndEpoch};
+
+use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
+use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
+use crate::io::Runtime;
+use crate::log::EpochEnd;
+use crate::log::index::AbortedTxn;
+use crate::node::connection::piece::RecordBytes;
+use crate::node::errors;
+use crate::shard::{FetchError, Isolation, LogBounds, PeekPosition, PeekResult};
+
+/// One partition of a fetch: the requested position, the partition's state and the result of the read.
+pub(crate) struct FetchTarget {
+    pub(crate) core: CoreId,
+    pub(crate) key: PartitionKey,
+    pub(crate) from: Offset,
+    pub(crate) last_epoch: LeaderEpoch,
+    pub(crate) bytes_max: usize,
+    /// The consumer's isolation level.
+    pub(crate) isolation: Isolation,
+    /// The partition's error. If it is set, no offsets or records are returned.
+    pub(crate) error: Option<ErrorCode>,
+    /// The partition is unknown, unauthorized or a duplicate. As in Kafka, this error does not stop the fetch from
+    /// waiting for the other partitions.
+    pub(crate) is_skipped: bool,
+    /// The current leader, returned as a hint to a client with stale metadata.
+    pub(crate) leader: LeaderIdAndEpoch,
+    pub(crate) bounds: Option<LogBounds>,
+    /// The point at which the consumer's history diverges from this log. If it is set, no records are returned.
+    pub(crate) diverging: Option<EpochEnd>,
+    /// Whether this broker is a follower of the partition.
+    pub(crate) is_follower: bool,
+    /// The replica that the consumer should fetch from instead. If it is set, no records are returned.
+    pub(crate) preferred_replica: Option<NodeId>,
+    /// An estimate of the bytes available, which is never too low.
+    pub(crate) available: u64,
+    /// Whether the available data was in memory at the last peek.
+    pub(crate) is_hot: bool,
+    /// Whether the partition has been included in a read round of this fetch.
+    pub(crate) is_planned: bool,
+    /// The range of this partition's record bytes in [`FetchScratch::pieces`].
+    pub(crate) pieces: Range<usize>,
+    pub(crate) bytes: usize,
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
+    pub(crate) aborted: Vec<AbortedTxn>,
+    /// The partition's slot in the fetch session. Set only for incremental fetches.
+    pub(crate) slot: u32,
+    /// The topic's index in the fetch session. Set only for incremental fetches.
+    pub(crate) topic: u32,
+    /// Whether the response lists this partition. An incremental response omits unchanged partitions, and a full
+    /// response omits all but the last of any duplicates.
+    pub(crate) in_response: bool,
+}
+
+impl FetchTarget {
+    /// Marks the partition as unauthorized. The fetch still waits for its other partitions.
+    pub(crate) fn unauthorized(self) -> FetchTarget {
+        FetchTarget { is_skipped: true, error: Some(ErrorCode::TopicAuthorizationFailed), ..self }
+    }
+
+    pub(super) fn apply_peek(&mut self, found: Result<PeekResult, FetchError>) {
+        match found {
+            Ok(PeekResult { bounds, diverging: Some(_), .. }) if self.is_follower => {
+                self.fail(&FetchError::OutOfRange(bounds));
+            }
+            Ok(PeekResult { bounds, bytes, is_in_memory: is_hot, diverging }) => {
+                (self.bounds, self.diverging) = (Some(bounds), diverging);
+                self.available = if self.preferred_replica.is_some() { 0 } else { bytes };
+                self.is_hot = is_hot;
+            }
+            Err(error) => self.fail(&error),
+        }
+    }
+
+    /// Returns whether the client's leader metadata is stale, so that it should get a leader hint (KIP-951).
+    pub(crate) fn needs_leader_hint(&self) -> bool {
+        matches!(self.error, Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
+    }
+
+    /// Returns whether the fetch must complete immediately to report an error, a divergence or a preferred replica.
+    pub(crate) fn is_urgent(&self) -> bool {
+        !self.is_skipped
+            && (self.error.is_some() || self.diverging.is_some() || self.preferred_replica.is_some())
+    }
+
+    pub(super) fn position(&self) -> PeekPosition {
+        PeekPosition {
+            key: self.key,
+            from: self.from,
+            last_epoch: self.last_epoch,
+            isolation: self.isolation,
+        }
+    }
+
+    pub(crate) fn fail(&mut self, error: &FetchError) {
+        self.error = Some(match error {
+            FetchError::OutOfRange(_) if self.is_follower => ErrorCode::NotLeaderOrFollower,
+            error => errors::from_fetch_error(error),
+        });
+        self.available = 0;
+    }
+
+    /// Stores a read result and appends its record bytes to `all`. Returns the number of bytes read.
+    pub(crate) fn apply_read_into<R: Runtime>(
+        &mut self,
+        all: &mut Vec<RecordBytes<R>>,
+        result: Result<PartitionReadResult<R>, FetchError>,
+    ) -> usize {
+        self.apply_read(result.map(|PartitionReadResult { bounds, pieces, aborted }| {
+            let start = all.len();
+            all.extend(pieces);
+            let bytes = all[start..].iter().map(|piece| piece.bytes().len()).sum();
+            LocalMemoryRead { bounds, pieces: start..all.len(), bytes, aborted }
+        }))
+    }
+
+    /// Stores a read result. Returns the number of bytes read.
+    pub(crate) fn apply_read(&mut self, read: Result<LocalMemoryRead, FetchError>) -> usize {
+        match read {
+            Ok(read) => {
+                self.bounds = Some(read.bounds);
+                self.pieces = read.pieces;
+                self.bytes = read.bytes;
+                self.aborted = read.aborted;
+            }
+            Err(error) => self.fail(&error),
+        }
+        self.bytes
+    }
+
+    /// Returns whether the partition has data to read and no error.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.error.is_none() && self.available > 0
+    }
+
+    pub(crate) fn read_request(&self, limit: usize) -> PartitionReadRequest {
+        PartitionReadRequest {
+            key: self.key,
+            from: self.from,
+            bytes_max: self.bytes_max.min(limit),
+            isolation: self.isolation,
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The request and result of a partition read, and the buffers lent to other cores.
+
+use std::ops::Range;
+
+use crate::base::{Offset, PartitionKey};
+use crate::io::{Chunk, Runtime, Slice};
+use crate::log::index::AbortedTxn;
+use crate::node::connection::leases::LeaseGuard;
+use crate::node::connection::piece::RecordBytes;
+use crate::shard::{Isolation, LogBounds};
+
+/// A request to read one partition for a fetch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PartitionReadRequest {
+    /// The partition.
+    pub(crate) key: PartitionKey,
+    /// The fetch offset.
+    pub(crate) from: Offset,
+    /// The maximum number of bytes to return.
+    pub(crate) bytes_max: usize,
+    /// The consumer's isolation level.
+    pub(crate) isolation: Isolation,
+}
+
+/// The result of reading a local partition from memory.
+pub(crate) struct LocalMemoryRead {
+    /// The partition's offset bounds at the time of the read.
+    pub(crate) bounds: LogBounds,
+    /// The indexes of the records in the caller's list of pieces.
+    pub(crate) pieces: Range<usize>,
+    /// The size of the records in bytes.
+    pub(crate) bytes: usize,
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
+    pub(crate) aborted: Vec<AbortedTxn>,
+}
+
+/// The result of reading one partition on any core.
+pub(crate) struct PartitionReadResult<R: Runtime> {
+    /// The partition's offset bounds at the time of the read.
+    pub(crate) bounds: LogBounds,
+    /// The record bytes.
+    pub(crate) pieces: Vec<RecordBytes<R>>,
+    /// The aborted transactions that overlap the records, for `read_committed` consumers.
+    pub(crate) aborted: Vec<AbortedTxn>,
+}
+
+/// Slices lent to another core, and the lease that accounts for them on this core.
+pub(super) type OpenLoan<R> = (Vec<Slice<Chunk<R>>>, LeaseGuard);

@@ -1,0 +1,114 @@
+//! Keeps a follower from truncating committed records. `replicas/data_loss` describes how the leader reacts.
+
+use super::state::Follower;
+use crate::base::{Offset, PartitionKey};
+use crate::io::Runtime;
+use crate::replica::{ReplicateMode, ReplicatePartition, Tombstones};
+use crate::shard::ReplicaOffsets;
+
+impl<R: Runtime> Follower<R> {
+    /// On a follower: the offset from which the leader lacks committed records, if `request` would truncate any.
+    pub(super) fn committed_divergence(&self, request: &ReplicatePartition) -> Option<Offset> {
+        let ReplicatePartition { key, from, previous_epoch, .. } = *request;
+        let (ends, committed) =
+            (self.shard.replica_log().replica_offsets(key)?, self.shard.replica_log().committed_end(key));
+        // An unclean election resets the high watermark to the log start, which may itself be beyond the
+        // new leader's log.
+        if committed == ends.log_start && self.had_unclean_election(key) {
+            return None;
+        }
+        if request.mode == ReplicateMode::Reset {
+            // The logs diverge somewhere below the leader's log start.
+            return (from < committed).then_some(Offset::ZERO);
+        }
+        let is_compacted = self
+            .context
+            .catalog()
+            .topic_by_id(key.topic)
+            .is_some_and(|entry| entry.settings.cleanup.compacts());
+        let is_resent = is_resent(request, committed, is_compacted);
+        let to = self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from).min(from);
+        (to < committed && !is_resent).then_some(to)
+    }
+
+    /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed,
+    /// because the local high watermark lags behind the acknowledgements.
+    pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaOffsets) {
+        let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
+        let unclean_epoch =
+            self.context.catalog().image().partition(key).and_then(|state| state.unclean_epoch);
+        let first = ends.log_end.max(before.log_start);
+        if first < before.log_end && Some(before.last_epoch) < unclean_epoch {
+            tracing::error!(
+                topic = self.context.catalog().topic_by_id(key.topic).map_or("", |entry| &entry.topic.name),
+                partition = key.index,
+                records = before.log_end.0 - first.0,
+                first_offset = first.0,
+                "truncated committed records after an unclean leader election; they are lost"
+            );
+        }
+    }
+
+    /// Whether to refuse a probe until the leader's log is verified: it would truncate committed records of a compacted
+    /// log, or a check is pending. Refusing such probes makes the leader back off instead of resending batches.
+    pub(super) fn awaits_leader_check(&self, request: &ReplicatePartition) -> bool {
+        let ReplicatePartition { key, epoch, previous_epoch, from, .. } = *request;
+        if !request.records.is_empty() {
+            return false;
+        }
+        let truncates_committed = request.mode == ReplicateMode::Truncate
+            && request.tombstones != Tombstones::Complete
+            && self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from)
+                < self.shard.replica_log().committed_end(key)
+            && self.committed_divergence(request).is_none();
+        let is_pending = self.repair.awaits_leader(key, epoch);
+        (truncates_committed || is_pending) && !self.repair.ensure_leader_intact(request)
+    }
+}
+
+/// Whether the logs only seem to diverge below `committed`, so that the leader has the truncated records
+/// and resends them.
+///
+/// Earlier releases compacted away the batches at epoch boundaries. A replica that copies such a log labels each gap
+/// with the epoch before it, and a gap at the log start with the epoch after it.
+fn is_resent(request: &ReplicatePartition, committed: Offset, is_compacted: bool) -> bool {
+    // Without gaps the epochs are exact, so the leader has different records unless it has deleted them all.
+    if !is_compacted {
+        return request.log_start >= committed;
+    }
+    let may_start_with_gap = request.from <= request.log_start && request.tombstones != Tombstones::Complete;
+    request.high_watermark >= committed && (request.from >= committed || may_start_with_gap)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::LeaderEpoch;
+
+    #[test]
+    fn epochs_that_compaction_removed_are_not_taken_for_lost_records() {
+        for (from, high_watermark, tombstones, is_compacted, expected) in [
+            (0, 80, Tombstones::MayBeMissing, true, true),
+            (20, 80, Tombstones::MayBeMissing, true, true),
+            (0, 10, Tombstones::MayBeMissing, true, false),
+            (10, 80, Tombstones::MayBeMissing, true, false),
+            (0, 80, Tombstones::Complete, true, false),
+            (20, 80, Tombstones::Complete, false, false),
+            (0, 80, Tombstones::MayBeMissing, false, false),
+        ] {
+            let request = ReplicatePartition {
+                key: PartitionKey::default(),
+                epoch: LeaderEpoch(2),
+                attempt: 0,
+                mode: ReplicateMode::Truncate,
+                from: Offset(from),
+                previous_epoch: LeaderEpoch(-1),
+                high_watermark: Offset(high_watermark),
+                log_start: Offset::ZERO,
+                tombstones,
+                records: bytes::Bytes::new(),
+            };
+            assert_eq!(is_resent(&request, Offset(20), is_compacted), expected, "{request:?}");
+        }
+    }
+}

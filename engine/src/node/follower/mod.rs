@@ -1,0 +1,13 @@
+//! [`Follower`](state::Follower) appends the batches that leaders on other brokers push to this core.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `state` | the state of `Follower` |
+//! | `append` | how a follower applies replication requests |
+//! | `respond` | when a follower responds to the leader |
+//! | `divergence` | which truncations a follower refuses |
+
+mod append;
+mod divergence;
+mod respond;
+pub(crate) mod state;

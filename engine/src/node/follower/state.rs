@@ -1,0 +1,108 @@
+//! The state of one core's follower replicas.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use rustc_hash::FxHashMap;
+
+use crate::base::{Offset, PartitionKey, Signal};
+use crate::io::Runtime;
+use crate::node::context::CoreContext;
+use crate::node::peers::queues::{PeerCore, PeerRpc};
+use crate::node::repair::state::ReplicaRepair;
+use crate::node::replicas::state::ReplicaManager;
+use crate::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
+use crate::shard::{Shard, Ticket};
+
+/// Appends the batches that leaders on other brokers send to this core, and responds once they are durable.
+pub(in crate::node) struct Follower<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) peers: Rc<PeerRpc<R>>,
+    pub(super) replicas: Rc<ReplicaManager<R>>,
+    pub(super) repair: Rc<ReplicaRepair<R>>,
+    pub(super) inboxes: RefCell<BTreeMap<PeerCore, Rc<FollowerInbox>>>,
+    /// Responses that wait for a journal commit, sorted by ticket.
+    pub(super) pending_responses: RefCell<VecDeque<(PeerCore, PendingReplicateResponse)>>,
+    /// The leader's high watermark for each local follower whose log ends below it.
+    pub(super) lagging: RefCell<FxHashMap<PartitionKey, Offset>>,
+    /// The metadata index at which a wait for a newer leader epoch last timed out.
+    pub(super) timed_out_index: Cell<u64>,
+}
+
+impl<R: Runtime> Follower<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
+        repair: &Rc<ReplicaRepair<R>>,
+    ) -> Rc<Self> {
+        context.register(Follower {
+            context: context.clone(),
+            shard: shard.clone(),
+            peers: peers.clone(),
+            replicas: replicas.clone(),
+            repair: repair.clone(),
+            inboxes: RefCell::default(),
+            pending_responses: RefCell::default(),
+            lagging: RefCell::default(),
+            timed_out_index: Cell::default(),
+        })
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        let responses = self.pending_responses.borrow();
+        assert!(
+            responses.iter().is_sorted_by_key(|(_, pending)| pending.ticket),
+            "pending responses are not sorted by ticket"
+        );
+    }
+
+    /// Records the leader's high watermark for a local follower whose log ends at `end`, for lag reporting.
+    pub(super) fn record_lag(&self, key: PartitionKey, high_watermark: Offset, end: Offset) {
+        let mut lagging = self.lagging.borrow_mut();
+        if high_watermark > end {
+            lagging.insert(key, high_watermark);
+        } else if !lagging.is_empty() {
+            lagging.remove(&key);
+        }
+    }
+
+    /// How far a local follower whose log ends at `end` lags behind the last high watermark received from its leader.
+    pub(crate) fn lag(&self, key: PartitionKey, end: Offset) -> i64 {
+        self.lagging.borrow().get(&key).map_or(0, |high_watermark| (high_watermark.0 - end.0).max(0))
+    }
+}
+
+/// Replication requests from one core of another broker that wait to be applied. The leader's in-flight
+/// limit bounds the queues.
+#[derive(Default)]
+pub(super) struct FollowerInbox {
+    pub(super) waiting: RefCell<VecDeque<ReplicateRequest>>,
+    pub(super) changed: Signal,
+    /// Request entries that involve closed segments. They wait for disk I/O, so a separate task applies them without
+    /// blocking other partitions.
+    pub(super) deferred: RefCell<VecDeque<(PendingReplicateResponse, Vec<ReplicatePartition>)>>,
+    /// The number of deferred entries of each partition, including one being applied. Later entries of these partitions
+    /// are deferred too, which preserves their order.
+    pub(super) deferred_counts: RefCell<FxHashMap<PartitionKey, usize>>,
+    pub(super) deferred_added: Signal,
+}
+
+/// A replication response that is still being assembled or waits for a journal commit.
+pub(super) struct PendingReplicateResponse {
+    pub(super) response: ReplicateResponse,
+    /// The response is sent once this ticket is durable.
+    pub(super) ticket: Option<Ticket>,
+    pub(super) leader_offsets: Vec<LeaderOffsets>,
+}
+
+/// The leader's log start offset and high watermark, which the follower applies after its flush.
+pub(super) struct LeaderOffsets {
+    pub(super) key: PartitionKey,
+    pub(super) log_start: Offset,
+    pub(super) high_watermark: Offset,
+}

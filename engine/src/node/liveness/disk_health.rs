@@ -1,0 +1,333 @@
+//! Reports a failed, slow or full disk to the other brokers. They cannot detect it themselves, because the process and
+//! its connections stay up. A broker also gives up leadership of individual partitions that it cannot write.
+//!
+//! - **Failed disk:** the broker is [fenced](super::sessions), even if partitions go offline as a result.
+//! - **Slow disk:** other in-sync replicas take over its leaderships. It leaves each ISR that has two other members, or
+//!   as many as the topic requires.
+//! - **Full disk:** in-sync replicas with free space take over its leaderships. It stays in each ISR until it lags,
+//!   because it still replicates offset commits.
+//!
+//! If all replicas are slow, leadership does not move. A recovered broker rejoins the ISRs, and regains its preferred
+//! leaderships after the same delay as a restarted broker.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::state::BrokerLiveness;
+use crate::base::{CoreId, Instant, NodeId, PartitionKey};
+use crate::controller::{slow_leader_records, unwritable_leader_records};
+use crate::io::Runtime;
+use crate::node::catalog::Catalog;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::quorum::change_log::ChangeCause;
+use crate::peer::ProtocolVersions;
+use crate::shard::{Shard, SpaceLevel};
+
+/// How often a broker checks the disk health of its cores and reports problems.
+pub(super) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A report of a disk problem expires unless it is repeated within this time.
+const REPORT_TTL: Duration = Duration::from_secs(2);
+
+/// A broker that cannot persist committed metadata for this long reports a failed disk, because it would never learn of
+/// new leaderships.
+const METADATA_STALL_MAX: Duration = Duration::from_secs(1);
+
+/// The disk is slow once a journal frame has been in flight for this long. After 30 s it counts as failed.
+const SLOW_AFTER: Duration = Duration::from_millis(1_500);
+
+/// A slow disk recovers only while its write latency stays below this.
+const HEALTHY_LATENCY_MAX: Duration = Duration::from_millis(500);
+
+/// How long the latency must stay low before a slow disk counts as healthy.
+const RECOVERY_PERIOD: Duration = Duration::from_secs(5);
+
+/// The longest recovery period. The period doubles whenever the disk turns slow again within ten periods.
+const RECOVERY_PERIOD_MAX: Duration = Duration::from_mins(10);
+
+/// Detects a slow disk. It triggers immediately but recovers slowly, so that leadership does not flap.
+#[derive(Clone, Copy, Debug)]
+struct SlowDiskDetector {
+    /// The write latency at which the disk counts as slow.
+    slow_after: Duration,
+    is_slow: bool,
+    /// When high latency was last observed on the slow disk.
+    last_slow_at: Instant,
+    /// How long the latency must stay low for the disk to recover.
+    recovery_period: Duration,
+}
+
+impl SlowDiskDetector {
+    fn new(slow_after: Duration) -> SlowDiskDetector {
+        SlowDiskDetector {
+            slow_after,
+            is_slow: false,
+            last_slow_at: Instant::default(),
+            recovery_period: RECOVERY_PERIOD,
+        }
+    }
+
+    /// Takes the age of the oldest in-flight journal frame, and returns whether the disk is slow.
+    fn observe(&mut self, now: Instant, latency: Duration) -> bool {
+        let healthy_for = now.since(self.last_slow_at);
+        if !self.is_slow && latency >= self.slow_after {
+            let is_relapse =
+                self.last_slow_at > Instant::default() && healthy_for < self.recovery_period * 10;
+            self.recovery_period = if is_relapse {
+                (self.recovery_period * 2).min(RECOVERY_PERIOD_MAX)
+            } else {
+                RECOVERY_PERIOD
+            };
+            self.is_slow = true;
+        }
+        if self.is_slow && latency >= HEALTHY_LATENCY_MAX {
+            self.last_slow_at = now;
+        } else if self.is_slow && healthy_for >= self.recovery_period {
+            self.is_slow = false;
+        }
+        self.is_slow
+    }
+}
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// Reports to the other brokers while a core's journal is offline, the disk is slow or full, or the metadata cannot
+    /// be persisted. Runs on core 0 until the task is stopped.
+    pub(in crate::node) async fn report_disk_health(self: Rc<Self>) {
+        let broadcast = |is_slow: bool| {
+            for other in self.peers.connected() {
+                // A lost report is repeated with the next check.
+                let _ = self.peers.send(other, RpcMessage::DiskProblem { is_slow }.encode());
+            }
+        };
+        // A slow follower leaves the ISR at once, which must not undercut the lag that the operator allows.
+        let liveness = self.context.node.settings.liveness;
+        let slow_after =
+            if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
+        let (mut detector, mut has_reported) = (SlowDiskDetector::new(slow_after), false);
+        loop {
+            self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+            let is_stalled = |since| self.context.monotonic().since(since) > METADATA_STALL_MAX;
+            let (mut has_failed, mut latency) =
+                (self.quorum.stalled_since().is_some_and(is_stalled), Duration::ZERO);
+            if has_failed && self.quorum.leader() == Some(self.context.node.id) {
+                // Resign as active controller: this broker's metadata is stale, and its successor must fence it.
+                let _ = self.quorum.with_voter(|voter| voter.transfer_leadership()).await;
+            }
+            let mut is_full = false;
+            for core in (0..self.context.node.cores).map(CoreId) {
+                let probe = |shard: Shard<R::Disk>| async move {
+                    (shard.is_offline(), shard.journal().oldest_frame_age(), shard.space().space_level())
+                };
+                let (is_offline, longest, space) = self.context.call_shard(core, probe).await;
+                (has_failed, latency) = (has_failed || is_offline, latency.max(longest));
+                is_full |= space != SpaceLevel::Plenty;
+            }
+            if is_full {
+                self.report_full_disk();
+            }
+            let was_slow = detector.is_slow;
+            let is_slow = detector.observe(self.context.monotonic(), latency);
+            if is_slow && !self.peers.connected().is_empty() {
+                if !was_slow {
+                    tracing::warn!(
+                        "this broker's disk is slow; leadership of its partitions will move to other in-sync replicas where possible"
+                    );
+                    self.resign_as_controller();
+                }
+                self.record_slow_disk(self.context.node.id);
+                broadcast(true);
+            }
+            if has_failed {
+                has_reported = true;
+                self.record_failed_disk(self.context.node.id, self.context.node.incarnation);
+                broadcast(false);
+            } else if has_reported && !self.has_failed_disk(self.context.node.id) {
+                // Register again only now that the failure report has expired, or this broker would be fenced again.
+                has_reported = false;
+                self.context.metadata_applied.notify();
+            }
+        }
+    }
+
+    /// Gives up leadership of partitions that are unwritable in two consecutive checks. Runs on core 0 until the task
+    /// is stopped.
+    pub(in crate::node) async fn resign_unwritable_partitions(self: Rc<Self>) {
+        let mut before: Vec<PartitionKey> = Vec::new();
+        loop {
+            self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+            let mut unwritable = Vec::new();
+            for core in (0..self.context.node.cores).map(CoreId) {
+                unwritable.extend(
+                    self.context
+                        .call_shard(core, |shard| async move {
+                            shard.replica_log().unwritable_leader_partitions()
+                        })
+                        .await,
+                );
+            }
+            let persistent: Vec<PartitionKey> =
+                unwritable.iter().copied().filter(|key| before.contains(key)).collect();
+            before = unwritable;
+            let next = |catalog: &Catalog| {
+                unwritable_leader_records(catalog.image(), self.context.node.id, &persistent, |node| {
+                    self.is_broker_available(node)
+                })
+            };
+            let partitions = next(&self.context.catalog()).len();
+            if partitions == 0 {
+                continue;
+            }
+            match self
+                .quorum
+                .commit_change(ChangeCause::Unwritable(self.context.node.id), |catalog| (next(catalog), ()))
+                .await
+            {
+                Ok(()) => tracing::warn!(partitions, "gave up leadership of unwritable partitions"),
+                Err(error) => tracing::warn!(
+                    partitions,
+                    "failed to give up leadership of unwritable partitions: {error}"
+                ),
+            }
+        }
+    }
+
+    /// Resigns as active controller, because every metadata change waits for the active controller's disk.
+    fn resign_as_controller(self: &Rc<Self>) {
+        if self.quorum.leader() == Some(self.context.node.id) {
+            let liveness = self.clone();
+            self.context.runtime.spawn(async move {
+                let _ = liveness.quorum.with_voter(|voter| voter.transfer_leadership()).await;
+            });
+        }
+    }
+
+    /// Records that a broker reported a failed disk.
+    pub(in crate::node) fn record_failed_disk(&self, node: NodeId, incarnation: Uuid) {
+        self.failed_disks.borrow_mut().insert(node, (self.context.monotonic(), incarnation));
+    }
+
+    /// Whether the current incarnation of a broker recently reported a failed disk.
+    pub(in crate::node) fn has_failed_disk(&self, node: NodeId) -> bool {
+        let catalog = self.context.catalog();
+        let session = catalog.image().session(node).filter(|_| node != self.context.node.id);
+        let reported = self.failed_disks.borrow().get(&node).copied();
+        reported.is_some_and(|(reported, incarnation)| {
+            self.context.monotonic().since(reported) < REPORT_TTL
+                && session.is_none_or(|session| session.incarnation == incarnation)
+        })
+    }
+
+    /// Records a broker's slow disk on every core, because each core manages the ISRs of its own partitions.
+    pub(in crate::node) fn record_slow_disk(self: &Rc<Self>, node: NodeId) {
+        let until = self.context.monotonic().after(REPORT_TTL);
+        for core in (0..self.context.node.cores).map(CoreId) {
+            let this = self.clone();
+            self.context.runtime.spawn(async move {
+                this.context
+                    .call(
+                        &this.replicas,
+                        core,
+                        move |replicas| async move { replicas.note_slow(node, until) },
+                    )
+                    .await;
+            });
+        }
+    }
+
+    /// Reports this broker's full disk to every broker that may become the active controller.
+    fn report_full_disk(self: &Rc<Self>) {
+        let others = self.peers.connected();
+        if !self.has_full_disk(self.context.node.id) && others.iter().any(|other| !self.has_full_disk(*other))
+        {
+            // The metadata log shares the disk.
+            self.resign_as_controller();
+        }
+        self.record_full_disk(self.context.node.id);
+        for other in others {
+            if self.peers.protocol_to((other, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY {
+                // A lost report is repeated with the next check.
+                let _ = self.peers.send(other, RpcMessage::DiskFull.encode());
+            }
+        }
+    }
+
+    /// Records that a broker reported a full disk.
+    pub(in crate::node) fn record_full_disk(&self, node: NodeId) {
+        self.full_disks.borrow_mut().insert(node, self.context.monotonic());
+    }
+
+    fn has_full_disk(&self, node: NodeId) -> bool {
+        self.full_disks.borrow().get(&node).is_some_and(|at| self.context.monotonic().since(*at) < REPORT_TTL)
+    }
+
+    /// Whether a broker recently reported a slow or full disk.
+    pub(super) fn is_degraded(&self, node: NodeId) -> bool {
+        self.replicas.is_slow(node, self.context.monotonic()) || self.has_full_disk(node)
+    }
+
+    /// Moves leadership off a broker with a slow or full disk. Runs on the active controller.
+    pub(super) async fn move_leadership_off(
+        self: &Rc<Self>,
+        node: NodeId,
+        may_lead: impl Fn(NodeId) -> bool,
+    ) {
+        if slow_leader_records(self.context.catalog().image(), node, &may_lead).is_empty() {
+            return;
+        }
+        let disk = if self.has_full_disk(node) { "full" } else { "slow" };
+        tracing::warn!(broker = node.0, "moving leadership off a broker with a {disk} disk");
+        let result = self
+            .quorum
+            .commit_change(ChangeCause::DegradedDisk(node), |catalog| {
+                (slow_leader_records(catalog.image(), node, &may_lead), ())
+            })
+            .await;
+        if let Err(error) = result {
+            tracing::warn!(
+                broker = node.0,
+                "failed to move leadership off a broker with a {disk} disk: {error}"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Samples a constant latency twice a second for `seconds`, and returns whether the disk is then slow.
+    fn sample(detector: &mut SlowDiskDetector, now: &mut Instant, seconds: u64, latency_ms: u64) -> bool {
+        (0..2 * seconds).fold(detector.is_slow, |_, _| {
+            *now = now.after(DISK_CHECK_INTERVAL);
+            detector.observe(*now, Duration::from_millis(latency_ms))
+        })
+    }
+
+    #[test]
+    fn a_slow_disk_is_detected_immediately_and_recovers_after_a_delay() {
+        let (mut detector, mut now) = (SlowDiskDetector::new(SLOW_AFTER), Instant(1));
+        assert!(!sample(&mut detector, &mut now, 60, 1_000), "below the threshold");
+        assert!(sample(&mut detector, &mut now, 1, 1_500));
+        assert!(sample(&mut detector, &mut now, 60, 600), "not recovered yet");
+        assert!(sample(&mut detector, &mut now, 4, 0));
+        assert!(!sample(&mut detector, &mut now, 2, 0));
+    }
+
+    #[test]
+    fn the_recovery_period_doubles_with_each_relapse() {
+        let (mut detector, mut now) = (SlowDiskDetector::new(SLOW_AFTER), Instant(1));
+        let mut times = Vec::new();
+        for _ in 0..9 {
+            assert!(sample(&mut detector, &mut now, 1, 2_000));
+            times.push((1..).take_while(|_| sample(&mut detector, &mut now, 1, 0)).count() + 1);
+        }
+        assert_eq!(times, [5, 10, 20, 40, 80, 160, 320, 600, 600]);
+        assert!(!sample(&mut detector, &mut now, 7_000, 0));
+        assert!(
+            sample(&mut detector, &mut now, 1, 2_000) && !sample(&mut detector, &mut now, 6, 0),
+            "the period resets"
+        );
+    }
+}

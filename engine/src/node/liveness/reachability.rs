@@ -1,0 +1,38 @@
+//! A broker that the voters cannot connect to never receives the record that fences it. It has to infer that, or its
+//! stale Metadata responses would keep clients away from the new leaders.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::state::BrokerLiveness;
+use crate::io::Runtime;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// Maintains `Node::is_unreachable`. Runs on core 0 until the task is stopped.
+    pub(in crate::node) async fn watch_reachability(self: Rc<Self>) {
+        let mut reachable_at = self.context.monotonic();
+        loop {
+            self.context.runtime.sleep(CHECK_INTERVAL).await;
+            let (voters, outgoing, incoming) =
+                (self.quorum.voter_nodes(), self.peers.connected(), self.peers.incoming_brokers());
+            // Voters without any connection may be down. Then no other leader is elected, and clients are best served here.
+            let one_way =
+                voters.iter().filter(|&voter| outgoing.contains(voter) && !incoming.contains(voter)).count();
+            let now = self.context.monotonic();
+            if self.quorum.leader().is_some() || 2 * one_way <= voters.len() {
+                reachable_at = now;
+            }
+            let is_unreachable = now.since(reachable_at)
+                > self.context.node.settings.liveness.session_timeout + CHECK_INTERVAL;
+            let was_unreachable = self.context.node.is_unreachable.swap(is_unreachable, Ordering::Relaxed);
+            if is_unreachable && !was_unreachable {
+                tracing::error!(
+                    "most voters cannot connect to this broker, so clients are sent elsewhere: check interbroker.listen and firewalls"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Broker liveness: each broker keeps itself registered, and the active controller fences unreachable brokers.
+//!
+//! | event | detection | fenced after |
+//! |---|---|---|
+//! | process killed | its connections close and are not reopened | `broker.session.timeout.ms` |
+//! | host or network failure, frozen process | a connection times out in either direction | 2 s more |
+//! | disk fails or hangs for 30 s, on any core | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
+//! | controlled shutdown | the broker fences itself | immediately |
+//!
+//! A leaderless partition gets a leader by [election](crate::node::controller). Leadership also [moves
+//! off](super::disk_health) a broker with a slow disk.
+//!
+//! A broker that has been stable for a while regains its preferred leaderships.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::disk_health::DISK_CHECK_INTERVAL;
+use super::state::BrokerLiveness;
+use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
+use crate::controller::{
+    BrokerRegistration, completes_fencing, fence_records, preferred_leader_records, quarantine_records,
+    register_records,
+};
+use crate::io::Runtime;
+use crate::metadata::{Image, read_unflushed};
+use crate::node::catalog::Catalog;
+use crate::node::quorum::change_log::ChangeCause;
+
+/// A broker that reports a failed disk for this long is fenced, whatever its session timeout.
+const FAILED_DISK_GRACE: Duration = Duration::from_millis(500);
+
+/// How often the active controller checks broker liveness.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a broker must be healthy before it regains its preferred leaderships. Without this delay, a flapping broker
+/// would stall producers repeatedly.
+const STABLE_AFTER: Duration = Duration::from_secs(30);
+
+/// Brokers whose disks turn slow at the same moment all report it within this time. Waiting for it avoids moving
+/// leadership from one slow broker to another.
+const SLOW_DISK_GRACE: Duration = DISK_CHECK_INTERVAL.saturating_add(POLL_INTERVAL.saturating_mul(2));
+
+/// The interval between preferred leader elections.
+const PREFERRED_ELECTION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause after a failed registration.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// The time limit for a controlled shutdown.
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// Runs a controlled shutdown: moves this broker's leaderships to other replicas where possible. Call it on core 0.
+    pub(in crate::node) async fn controlled_shutdown(self: &Rc<Self>) {
+        let has_others = self.context.catalog().image().sessions().len() > 1;
+        if !has_others {
+            return;
+        }
+        self.is_shutting_down.set(true);
+        let liveness = self.clone();
+        // The work may hold the voter and cannot be cancelled, so it runs in a task that can outlive the timeout.
+        let done = Rc::new((Cell::new(false), Signal::new()));
+        let shared = done.clone();
+        self.context.runtime.spawn(async move {
+            if let Some(incarnation) =
+                liveness.context.catalog().image().session(liveness.context.node.id).map(|s| s.incarnation)
+            {
+                liveness.fence_broker(liveness.context.node.id, incarnation).await;
+            }
+            let _ = liveness.quorum.with_voter(|voter| voter.transfer_leadership()).await;
+            liveness.quorum.flush_progress().await;
+            shared.0.set(true);
+            shared.1.notify();
+        });
+        let deadline = self.context.monotonic().after(CONTROLLED_SHUTDOWN_TIMEOUT);
+        while !done.0.get() && self.context.monotonic() < deadline {
+            self.context.wait_at_most(deadline.since(self.context.monotonic()), done.1.wait()).await;
+        }
+    }
+
+    /// Registers this broker at startup and whenever it has been fenced, until the task is stopped.
+    ///
+    /// `stored` is the metadata that the data directory held at startup.
+    pub(in crate::node) async fn keep_registered(
+        self: Rc<Self>,
+        registration: BrokerRegistration,
+        stored: Rc<Catalog>,
+    ) {
+        let incomplete = self.possibly_incomplete_partitions().await;
+        let mut quarantined = Vec::new();
+        for core in (0..self.context.node.cores).map(CoreId) {
+            quarantined.extend(
+                self.context
+                    .call_shard(core, |shard| async move { shard.replica_log().quarantined_followers() })
+                    .await,
+            );
+        }
+        let mut was_relaxed = read_unflushed(&self.disk).await.unwrap_or_default();
+        // A topic may have been made durable while this broker was down.
+        let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
+        was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
+        drop(stored);
+        let mut last_error = None;
+        loop {
+            let metadata_applied = self.context.metadata_applied.wait();
+            let next = |catalog: &Catalog| {
+                if catalog.image().incarnation(registration.node) != Some(registration.session.incarnation) {
+                    let offline = quarantine_records(catalog.image(), registration.node, &quarantined);
+                    if !offline.is_empty() {
+                        return offline;
+                    }
+                }
+                let is_relaxed = |id| {
+                    was_relaxed.contains(&id)
+                        || catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed())
+                };
+                let registered = catalog.image().incarnation(registration.node);
+                let is_rolled_back =
+                    self.quorum.is_rolled_back(registered) && !planted(Bug::TrustRestartedReplica);
+                let may_be_incomplete = |key: PartitionKey| {
+                    is_rolled_back
+                        || incomplete.contains(&key)
+                        || registration.unclean && is_relaxed(key.topic)
+                };
+                register_records(catalog.image(), &registration, may_be_incomplete, |node| {
+                    self.is_broker_available(node)
+                })
+            };
+            let is_registered = next(&self.context.catalog()).is_empty();
+            if is_registered || self.is_shutting_down.get() || self.has_failed_disk(self.context.node.id) {
+                metadata_applied.await;
+                continue;
+            }
+            let registered = self
+                .quorum
+                .commit_change(ChangeCause::Registration(registration.node), |catalog| (next(catalog), ()))
+                .await;
+            if let Err(error) = registered {
+                // Log only when the cause changes, because an outage can last for days.
+                if last_error.as_ref() != Some(&error) {
+                    tracing::warn!("failed to register this broker with the cluster, retrying: {error}");
+                    last_error = Some(error);
+                }
+                self.context.runtime.sleep(RETRY_BACKOFF).await;
+            }
+        }
+    }
+
+    /// The local partitions that may have lost durable records to corruption.
+    async fn possibly_incomplete_partitions(self: &Rc<Self>) -> BTreeSet<PartitionKey> {
+        let mut all = BTreeSet::new();
+        for core in (0..self.context.node.cores).map(CoreId) {
+            let incomplete = self
+                .context
+                .call(&self.replicas, core, |replicas| async move { replicas.incomplete_partitions() });
+            all.extend(incomplete.await);
+        }
+        all
+    }
+
+    /// On the active controller: fences failed brokers, moves leadership off degraded ones and restores preferred
+    /// leaders. Runs until the task is stopped.
+    pub(in crate::node) async fn watch_brokers(self: Rc<Self>) {
+        // For each unfenced incarnation: since when it has been healthy, and when it was last seen.
+        let mut sessions: BTreeMap<(NodeId, Uuid), (Instant, Instant)> = BTreeMap::new();
+        let mut rebalanced_at = self.context.monotonic();
+        let mut checked_at = self.context.monotonic();
+        // When each degraded disk was first noticed.
+        let mut slow: BTreeMap<NodeId, Instant> = BTreeMap::new();
+        loop {
+            self.context.runtime.beat(POLL_INTERVAL).await;
+            let stalled = self.context.monotonic().since(checked_at).saturating_sub(2 * POLL_INTERVAL);
+            checked_at = self.context.monotonic();
+            if self.quorum.leader() != Some(self.context.node.id) {
+                (sessions, slow) = Default::default();
+                continue;
+            }
+            let now = self.context.monotonic();
+            let catalog = self.context.catalog();
+            let unfenced = catalog.image().sessions().filter(|(_, session)| !session.is_fenced);
+            // Time in which this task was stalled does not count against any broker.
+            let seen = |(since, last): (Instant, Instant)| (since, last.after(stalled).min(now));
+            let known = |id| sessions.get(&id).copied().map_or((now, now), seen);
+            sessions = unfenced.map(|(node, s)| (node, s.incarnation)).map(|id| (id, known(id))).collect();
+            if now.since(rebalanced_at) > PREFERRED_ELECTION_INTERVAL {
+                rebalanced_at = now;
+                let stable = sessions.iter().filter(|(_, (since, _))| now.since(*since) > STABLE_AFTER);
+                self.restore_preferred_leaders(stable.map(|((node, _), _)| *node).collect()).await;
+            }
+            slow.retain(|node, _| self.is_degraded(*node));
+            for (&(node, _), (since, _)) in
+                sessions.iter_mut().filter(|((node, _), _)| self.is_degraded(*node))
+            {
+                // After recovering, the broker must stay healthy as long as a restarted one.
+                *since = now;
+                if now.since(*slow.entry(node).or_insert(now)) < SLOW_DISK_GRACE {
+                    continue;
+                }
+                self.move_leadership_off(node, |other| {
+                    self.is_broker_available(other) && !self.is_degraded(other)
+                })
+                .await;
+            }
+            let mut expired = Vec::new();
+            for (&(node, incarnation), (_, last)) in &mut sessions {
+                let session_timeout = self.context.node.settings.liveness.session_timeout;
+                let timeout = if self.has_failed_disk(node) { FAILED_DISK_GRACE } else { session_timeout };
+                if self.is_broker_available(node) {
+                    *last = now;
+                } else if now.since(*last) > timeout {
+                    expired.push((node, incarnation));
+                }
+            }
+            for (node, incarnation) in expired {
+                // Check again, because fencing the previous brokers took time.
+                if self.is_broker_available(node) || planted(Bug::KeepDead) {
+                    continue;
+                }
+                let problem =
+                    if self.has_failed_disk(node) { "cannot write to its disk" } else { "is unreachable" };
+                tracing::warn!(
+                    broker = node.0,
+                    "fencing a broker that {problem}; other in-sync replicas take over its partitions where possible"
+                );
+                self.fence_broker(node, incarnation).await;
+                sessions.remove(&(node, incarnation));
+            }
+        }
+    }
+
+    /// Returns leadership to the preferred leaders that are in `stable`.
+    async fn restore_preferred_leaders(self: &Rc<Self>, stable: BTreeSet<NodeId>) {
+        let next = |image: &Image| preferred_leader_records(image, |node| stable.contains(&node));
+        let catalog = self.context.catalog();
+        if !catalog.broker().rebalances_leaders || next(catalog.image()).is_empty() {
+            return;
+        }
+        if let Err(error) =
+            self.quorum.commit_change(ChangeCause::Preferred, |catalog| (next(catalog.image()), ())).await
+        {
+            tracing::warn!("preferred leader election failed, retrying: {error}");
+        }
+    }
+
+    /// Whether a broker is reachable from this one and has not reported a failed disk.
+    pub(in crate::node) fn is_broker_available(&self, node: NodeId) -> bool {
+        let session = self.context.catalog().image().session(node).copied();
+        let is_connected =
+            || session.is_none_or(|session| self.peers.is_connected_both_ways(node, session.incarnation));
+        // Until this process registers, the ISRs that name this broker describe the log of the previous one.
+        let is_self = node == self.context.node.id
+            && session.is_none_or(|session| session.incarnation == self.context.node.incarnation);
+        !self.has_failed_disk(node) && (is_self || is_connected())
+    }
+
+    /// Fences an incarnation of a broker. It stops after the final change instead of checking the metadata, because the
+    /// broker may already have registered again by then.
+    async fn fence_broker(self: &Rc<Self>, node: NodeId, incarnation: Uuid) {
+        let is_shutdown = node == self.context.node.id && self.is_shutting_down.get();
+        let cause = if is_shutdown { ChangeCause::Shutdown(node) } else { ChangeCause::Fenced(node) };
+        loop {
+            let fenced = self.quorum.commit_change(cause, |catalog| {
+                let records = fence_records(catalog.image(), node, incarnation, |other| {
+                    self.is_broker_available(other)
+                });
+                let is_done = completes_fencing(&records);
+                (records, is_done)
+            });
+            match fenced.await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => return tracing::warn!(broker = node.0, "failed to fence a broker: {error}"),
+            }
+        }
+    }
+
+    /// Whether a broker can take on leadership: it is available and not known to be shutting down.
+    pub(in crate::node) fn can_take_leadership(&self, node: NodeId) -> bool {
+        self.is_broker_available(node) && !(node == self.context.node.id && self.is_shutting_down.get())
+    }
+}

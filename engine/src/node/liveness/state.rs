@@ -1,0 +1,58 @@
+//! The state of broker liveness.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use uuid::Uuid;
+
+use crate::base::{Instant, NodeId};
+use crate::io::Runtime;
+use crate::node::context::CoreContext;
+use crate::node::peers::queues::PeerRpc;
+use crate::node::quorum::state::MetadataQuorum;
+use crate::node::replicas::state::ReplicaManager;
+
+/// Keeps this broker registered, tracks the health of all brokers and fences the failed ones. It lives on core 0.
+pub(in crate::node) struct BrokerLiveness<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) disk: R::Disk,
+    pub(super) peers: Rc<PeerRpc<R>>,
+    pub(super) quorum: Rc<MetadataQuorum<R>>,
+    pub(super) replicas: Rc<ReplicaManager<R>>,
+    /// When each broker last reported a failed disk, and the incarnation that did.
+    pub(super) failed_disks: RefCell<BTreeMap<NodeId, (Instant, Uuid)>>,
+    /// When each broker last reported a full disk.
+    pub(super) full_disks: RefCell<BTreeMap<NodeId, Instant>>,
+    /// Whether this broker is in controlled shutdown and wants to be fenced.
+    pub(super) is_shutting_down: Cell<bool>,
+}
+
+impl<R: Runtime> BrokerLiveness<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        disk: &R::Disk,
+        peers: &Rc<PeerRpc<R>>,
+        quorum: &Rc<MetadataQuorum<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
+    ) -> Rc<Self> {
+        context.register(BrokerLiveness {
+            context: context.clone(),
+            disk: disk.clone(),
+            peers: peers.clone(),
+            quorum: quorum.clone(),
+            replicas: replicas.clone(),
+            failed_disks: RefCell::default(),
+            full_disks: RefCell::default(),
+            is_shutting_down: Cell::default(),
+        })
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        let node = &self.context.node;
+        if let Some((_, incarnation)) = self.failed_disks.borrow().get(&node.id) {
+            assert!(*incarnation == node.incarnation, "another process reported on this broker's disk");
+        }
+    }
+}

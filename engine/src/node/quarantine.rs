@@ -1,0 +1,77 @@
+//! A quarantined replica that no other broker can complete stays offline until an unclean election accepts the loss.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::core::Core;
+use crate::base::PartitionKey;
+use crate::io::Runtime;
+use crate::metadata::BrokerSession;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+impl<R: Runtime> Core<R> {
+    /// Runs until every replica that recovery quarantined on this core is back in service or deleted.
+    pub(in crate::node) async fn resolve_quarantine(self: Rc<Self>, session: BrokerSession) {
+        let mut keys = self.shard.replica_log().quarantined_followers();
+        // Until this broker has registered, the metadata may show an election that preceded the loss.
+        self.context.until_registered(&session).await;
+        keys.iter().for_each(|&key| self.log_if_offline(key));
+        while !keys.is_empty() {
+            for &key in &keys {
+                self.resume_if_elected(key).await;
+            }
+            self.runtime.sleep(POLL_INTERVAL).await;
+            keys.retain(|&key| self.shard.replica_log().is_quarantined(key));
+        }
+    }
+
+    fn log_if_offline(&self, key: PartitionKey) {
+        let catalog = self.catalog();
+        if let Some(state) = catalog.image().partition(key)
+            && state.eligible().next().is_none()
+            && state.last_known_elr.is_empty()
+        {
+            tracing::error!(
+                topic = catalog.topic_by_id(key.topic).map_or("", |entry| &entry.topic.name),
+                partition = key.index,
+                log_end = self.shard.replica_log().replica_offsets(key).map(|ends| ends.log_end.0),
+                "partition is offline: its only complete copy may have lost records. Its files are kept. To accept the loss \
+                 of all records from log_end on, back up the data directory and run `ringlog partition elect --unclean` for it"
+            );
+        }
+    }
+
+    async fn resume_if_elected(self: &Rc<Self>, key: PartitionKey) {
+        let catalog = self.catalog();
+        let Some(state) = catalog.image().partition(key).filter(|state| self.node.leads(state)) else {
+            return;
+        };
+        // A sole replica left the ISR when it registered, so only an unclean election can have brought it back.
+        let is_accepted = state.replicas.len() == 1 || state.unclean_epoch == Some(state.leader_epoch);
+        let Some(ends) = self
+            .shard
+            .replica_log()
+            .replica_offsets(key)
+            .filter(|_| is_accepted && self.shard.replica_log().is_quarantined(key))
+        else {
+            return;
+        };
+        if let Err(error) = self.shard.truncate(key, ends.log_end, state.leader_epoch).await
+            && let Some(suppressed) = self.context.log_limiter.admit(self.monotonic())
+        {
+            tracing::warn!(
+                suppressed,
+                topic = self.context.topic_name(key),
+                partition = %key,
+                %error,
+                "failed to resume a quarantined partition; retrying"
+            );
+        }
+        let catalog = self.catalog();
+        if let Some(entry) = catalog.topic_by_id(key.topic) {
+            self.replicas.apply_replica_role(catalog.image(), entry, key);
+            self.reconcile_coordinators();
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Makes changes to the cluster metadata.
+//!
+//! Changes run on core 0, one at a time. Each is decided on the latest image and proposed to the metadata quorum. Once
+//! it is committed, every core applies it and creates its new partitions. Only then does the request complete, so a
+//! client can use a topic that it has created on any connection to this broker.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::change_log;
+use super::change_log::ChangeCause;
+use super::error::ControlError;
+use super::propose::ProposalError;
+use super::state::MetadataQuorum;
+use crate::controller::{prune_elr, required_upgrade};
+use crate::io::Runtime;
+use crate::metadata::MetadataRecord;
+use crate::node::catalog::Catalog;
+use crate::peer::ProtocolVersions;
+
+/// The pause between attempts while the quorum elects a leader.
+const RETRY_BACKOFF: Duration = Duration::from_millis(5);
+
+/// How long a change is retried, including its wait for earlier changes. A controller election takes one or two
+/// seconds.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A live broker tries to connect to every other broker at least once within this time.
+const PEER_CONNECT_WAIT: Duration = Duration::from_millis(1500);
+
+/// The guarantee that a successful metadata change gives its caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ChangeGuarantee {
+    /// Any records are committed. A decision to change nothing may be based on stale metadata.
+    Committed,
+    /// This broker's metadata reflects the decision, whether or not it produced records.
+    Confirmed,
+}
+
+/// Converts decided records to the form in which they are written to the metadata log.
+pub(super) fn normalize(catalog: &Catalog, records: &mut [MetadataRecord]) {
+    let min_isr = |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
+    prune_elr(catalog.image(), records, min_isr);
+}
+
+impl<R: Runtime> MetadataQuorum<R> {
+    pub(in crate::node) async fn commit_change<T>(
+        self: &Rc<Self>,
+        cause: ChangeCause,
+        decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
+    ) -> Result<T, ControlError> {
+        self.run_metadata_change(ChangeGuarantee::Committed, cause, decide).await
+    }
+
+    pub(super) async fn run_metadata_change<T>(
+        self: &Rc<Self>,
+        guarantee: ChangeGuarantee,
+        cause: ChangeCause,
+        decide: impl Fn(&Catalog) -> (Vec<MetadataRecord>, T),
+    ) -> Result<T, ControlError> {
+        let deadline = self.change_deadline(CHANGE_TIMEOUT);
+        let _guard = self.change_lock.lock().await;
+        let connect_deadline = self.context.monotonic().after(PEER_CONNECT_WAIT);
+        loop {
+            let catalog = self.context.catalog();
+            let (mut records, value) = decide(&catalog);
+            normalize(&catalog, &mut records);
+            let version_of = |node| {
+                if node == self.context.node.id {
+                    Some(ProtocolVersions::SUPPORTED.last)
+                } else {
+                    self.peers.protocol_of(node)
+                }
+            };
+            match required_upgrade(catalog.image(), &records, version_of) {
+                Ok(None) => {}
+                Ok(Some(raised)) => records.insert(0, raised),
+                // A broker that has just started may not have connected yet, so its version is unknown.
+                Err(node)
+                    if version_of(node).is_none()
+                        && catalog.image().is_live(node)
+                        && self.context.monotonic() < connect_deadline =>
+                {
+                    self.context.runtime.sleep(RETRY_BACKOFF).await;
+                    continue;
+                }
+                Err(node) => return Err(ControlError::UnsupportedByBroker(node)),
+            }
+            let is_change = !records.is_empty();
+            if !is_change && guarantee == ChangeGuarantee::Committed {
+                // Only the active controller knows whether the decision was based on the latest metadata.
+                match self.propose(catalog.image().position(), records).await {
+                    Err(ProposalError::Stale(newest))
+                        if self.wait_for_metadata_index(newest, deadline).await =>
+                    {
+                        continue;
+                    }
+                    _ => return Ok(value),
+                }
+            }
+            if is_change && self.context.node.read_only {
+                return Err(ControlError::ReadOnly);
+            }
+            let result = self.propose(catalog.image().position(), records.clone()).await;
+            // Writes to an open file still succeed after the data directory is deleted.
+            if let Some(lost) = self.context.node.directory_status.lost_reason().filter(|_| is_change) {
+                return Err(ControlError::DirectoryLost(lost.to_owned()));
+            }
+            let can_retry = self.context.monotonic() < deadline;
+            match result {
+                Ok(()) => {
+                    change_log::log_partition_changes(catalog.image(), &records, cause);
+                    return Ok(value);
+                }
+                Err(ProposalError::NotYetApplied) if guarantee == ChangeGuarantee::Committed => {
+                    return Ok(value);
+                }
+                Err(ProposalError::NotYetApplied) => return Err(ControlError::InDoubt),
+                Err(ProposalError::Stale(newest)) if can_retry => {
+                    self.wait_for_metadata_index(newest, deadline).await;
+                }
+                Err(ProposalError::NoLeader) if can_retry => self.context.runtime.sleep(RETRY_BACKOFF).await,
+                Err(ProposalError::Stale(_)) => return Err(ControlError::Conflict),
+                Err(ProposalError::NoLeader) => return Err(ControlError::NoLeader),
+                Err(ProposalError::Failed(error)) => return Err(error),
+            }
+        }
+    }
+}

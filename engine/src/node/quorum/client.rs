@@ -1,0 +1,154 @@
+//! Lets any core change the metadata, by forwarding the change to the quorum on core 0.
+
+use std::rc::Rc;
+
+use super::change_log::ChangeCause;
+use super::changes::ChangeGuarantee;
+use super::error::ControlError;
+use super::requested_change::ChangeTimeout;
+use super::state::MetadataQuorum;
+use crate::base::{CoreId, NodeId};
+use crate::controller::{ProducerIds, allocate_producer_ids};
+use crate::io::Runtime;
+use crate::metadata::{Credentials, MetadataRecord};
+use crate::node::catalog::Catalog;
+use crate::node::context::CoreContext;
+
+/// A core's access to the metadata quorum. Only the instance on core 0 holds the quorum itself.
+pub struct QuorumClient<R: Runtime> {
+    context: Rc<CoreContext<R>>,
+    quorum: Option<Rc<MetadataQuorum<R>>>,
+}
+
+impl<R: Runtime> QuorumClient<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        quorum: Option<Rc<MetadataQuorum<R>>>,
+    ) -> Rc<Self> {
+        context.register(QuorumClient { context: context.clone(), quorum })
+    }
+
+    fn quorum(&self) -> &Rc<MetadataQuorum<R>> {
+        self.quorum.as_ref().expect("the quorum is accessed only on core 0")
+    }
+
+    /// Changes the cluster metadata from any core. `decide` runs on core 0 with the latest catalog, and returns the
+    /// records to commit and the caller's result. It runs again if another change is committed first.
+    ///
+    /// # Errors
+    /// Fails if the records were not confirmed as committed. The result of `decide` is then discarded.
+    pub async fn change_metadata<T, F>(self: &Rc<Self>, decide: F) -> Result<T, ControlError>
+    where
+        T: Send + 'static,
+        F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
+    {
+        self.context
+            .call(self, CoreId(0), move |client| async move {
+                client.quorum().commit_change(ChangeCause::Requested, decide).await
+            })
+            .await
+    }
+
+    /// Like [`Self::change_metadata`], for callers that act on the resulting state. On success, either the active
+    /// controller has confirmed that no change is needed, or this core has applied the change.
+    ///
+    /// # Errors
+    /// The errors of [`Self::change_metadata`], and [`ControlError::InDoubt`] if that confirmation is missing.
+    pub(in crate::node) async fn change_metadata_confirmed<T, F>(
+        self: &Rc<Self>,
+        cause: ChangeCause,
+        decide: F,
+    ) -> Result<T, ControlError>
+    where
+        T: Send + 'static,
+        F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
+    {
+        self.context
+            .call(self, CoreId(0), move |client| async move {
+                client.quorum().run_metadata_change(ChangeGuarantee::Confirmed, cause, decide).await
+            })
+            .await
+    }
+
+    /// Creates those of the bootstrap users that do not exist yet. The first administrator cannot be created through
+    /// the Kafka API, which requires authentication.
+    ///
+    /// # Errors
+    /// The errors of [`Self::change_metadata`], and [`ControlError::InDoubt`] if the outcome is unknown.
+    pub(in crate::node) async fn add_bootstrap_users(
+        self: &Rc<Self>,
+        users: Credentials,
+    ) -> Result<(), ControlError> {
+        let decide = move |catalog: &Catalog| {
+            let new =
+                users.clone().into_iter().filter(|(key, _)| !catalog.image().credentials().contains_key(key));
+            (new.map(|(key, credential)| MetadataRecord::CredentialSet { key, credential }).collect(), ())
+        };
+        self.change_metadata_confirmed(ChangeCause::Requested, decide).await
+    }
+
+    /// Allocates a producer id that is unique in the cluster.
+    ///
+    /// # Errors
+    /// Fails if a new block of ids is needed and cannot be reserved in the metadata.
+    pub async fn allocate_producer_id(self: &Rc<Self>) -> Result<i64, ControlError> {
+        self.context
+            .call(self, CoreId(0), |client| async move {
+                loop {
+                    let ids = &client.quorum().producer_ids;
+                    let (next, end) = ids.get();
+                    if next < end {
+                        ids.set((next + 1, end));
+                        return Ok(next);
+                    }
+                    let node = client.context.node.id;
+                    let block = client
+                        .quorum()
+                        .commit_change(ChangeCause::Requested, move |catalog| {
+                            match allocate_producer_ids(catalog.image(), node) {
+                                Some((record, ids)) => (vec![record], Some(ids)),
+                                None => (Vec::new(), None),
+                            }
+                        })
+                        .await?;
+                    let ProducerIds { first, next } = block.expect("2^63 producer ids are never used up");
+                    // A concurrent request may also have reserved a block. Its remaining ids are skipped, never reused.
+                    ids.set((first.0, next.0));
+                }
+            })
+            .await
+    }
+
+    /// Like [`Self::change_metadata`], but retries across controller elections until `timeout`. A sole voter ignores
+    /// the timeout and waits for its disk.
+    pub(in crate::node) async fn change_metadata_within<T, F>(
+        self: &Rc<Self>,
+        timeout: ChangeTimeout,
+        decide: F,
+    ) -> Result<T, ControlError>
+    where
+        T: Send + 'static,
+        F: Fn(&Catalog) -> (Vec<MetadataRecord>, T) + Send + 'static,
+    {
+        let run = move |client: Rc<Self>| async move {
+            let quorum = client.quorum().clone();
+            let change = move |deadline| async move {
+                quorum.retry_change(ChangeCause::Requested, deadline, decide).await
+            };
+            client.quorum().run_within(timeout, change).await
+        };
+        self.context.call(self, CoreId(0), run).await
+    }
+
+    /// Whether this broker believes that it is the active controller. Always false on cores other than core 0.
+    #[must_use]
+    pub fn leads_quorum(&self) -> bool {
+        self.quorum.as_ref().is_some_and(|quorum| quorum.is_leader())
+    }
+
+    /// The active controller and the quorum's voters, as known to this broker. `None` on cores other than core 0.
+    #[must_use]
+    pub fn quorum_members(&self) -> Option<(Option<NodeId>, Vec<NodeId>)> {
+        self.quorum.as_ref().map(|quorum| (quorum.leader(), quorum.voter_nodes()))
+    }
+}

@@ -1,0 +1,157 @@
+//! Transfers the metadata to a broker whose own files are corrupt or out of date.
+//!
+//! That broker has not booted, so it uses a probe connection (number 0) and plain frames after the handshake:
+//!
+//! | u8 kind | frame | fields |
+//! |---|---|---|
+//! | 28 | request | |
+//! | 29 | redirect | string host, u16 port of the active controller |
+//! | 30 | copy | u32 length of the snapshot · the bytes of `meta/quorum`. The snapshot follows in further frames |
+//! | 31 | request for any committed metadata beyond an index | u64 index |
+//!
+//! A broker that can do neither closes the connection.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::state::MetadataQuorum;
+use crate::io::{Address, BLOCK, Link, Runtime};
+use crate::metadata::bytes::{Reader, put_string};
+use crate::metadata::storage::{decode_snapshot, encode_snapshot};
+use crate::metadata::{Ballot, Image, ReplicaKey, SNAPSHOT_BYTES_MAX, decode_ballot, encode_ballot};
+use crate::peer::{ConnectingBroker, PART_BYTES_MAX};
+use crate::quorum::QuorumMember;
+
+const REQUEST: u8 = 28;
+const REDIRECT: u8 = 29;
+const COPY: u8 = 30;
+const REQUEST_NEWER: u8 = 31;
+
+/// Limit for sending or receiving one frame.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Limit for committing the entry that confirms the controller's leadership.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// In response to [`request_copy`], metadata that contains every entry committed before it was requested.
+pub(in crate::node) struct MetadataCopy {
+    pub(in crate::node) image: Image,
+    /// The sender's term, with a vote for the sender, so that the receiver cannot vote twice in that term.
+    pub(in crate::node) ballot: Ballot,
+    pub(in crate::node) voters: Vec<ReplicaKey>,
+}
+
+pub(in crate::node) enum CopyResponse {
+    Copy(MetadataCopy),
+    Redirect(Address),
+}
+
+/// Requests a copy over a probe connection; `None` if the other broker cannot help now.
+pub(in crate::node) async fn request_copy(runtime: &impl Runtime, link: &impl Link) -> Option<CopyResponse> {
+    exchange(runtime, link, &[&[REQUEST]]).await
+}
+
+/// The other broker's committed metadata, if it goes beyond `index`. It need not be the cluster's latest.
+pub(in crate::node) async fn request_newer(
+    runtime: &impl Runtime,
+    link: &impl Link,
+    index: u64,
+) -> Option<Image> {
+    match exchange(runtime, link, &[&[REQUEST_NEWER], &index.to_be_bytes()]).await? {
+        CopyResponse::Copy(copy) => Some(copy.image),
+        CopyResponse::Redirect(_) => None,
+    }
+}
+
+async fn exchange(runtime: &impl Runtime, link: &impl Link, request: &[&[u8]]) -> Option<CopyResponse> {
+    runtime.limited(FRAME_TIMEOUT, link.send(request)).await?.ok()?;
+    let head = runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+    let mut r = Reader(&head);
+    match r.u8().ok()? {
+        REDIRECT => Some(CopyResponse::Redirect(Address { host: r.string().ok()?, port: r.u16().ok()? })),
+        COPY => {
+            let len = Some(r.u32().ok()? as usize).filter(|len| *len <= SNAPSHOT_BYTES_MAX)?;
+            let (ballot, voters) = decode_ballot(r.0)?;
+            let mut snapshot = Vec::new();
+            while snapshot.len() < len {
+                snapshot.extend(runtime.limited(FRAME_TIMEOUT, link.receive(PART_BYTES_MAX)).await?.ok()?);
+            }
+            Some(CopyResponse::Copy(MetadataCopy { image: decode_snapshot(&snapshot).ok()?, ballot, voters }))
+        }
+        _ => None,
+    }
+}
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Serves a probe connection. Most probes close it right after the handshake, without a request.
+    pub(in crate::node) async fn serve_metadata_copy(
+        self: &Rc<Self>,
+        peer: &ConnectingBroker,
+        link: &impl Link,
+    ) -> Option<()> {
+        let request = self.context.runtime.limited(FRAME_TIMEOUT, link.receive(BLOCK)).await?.ok()?;
+        let mut r = Reader(&request);
+        let copy = match r.u8().ok()? {
+            REQUEST => self.metadata_copy(ReplicaKey { node: peer.node, directory: peer.directory }).await,
+            REQUEST_NEWER => {
+                let image = self.with_member(|member| member.durable_image().clone()).await;
+                if image.position().index <= r.u64().ok()? {
+                    return None;
+                }
+                Some(MetadataCopy { image, ballot: Ballot::default(), voters: Vec::new() })
+            }
+            _ => return None,
+        };
+        let send =
+            async |frame: &[&[u8]]| self.context.runtime.limited(FRAME_TIMEOUT, link.send(frame)).await?.ok();
+        if let Some(copy) = copy {
+            let snapshot = encode_snapshot(&copy.image);
+            let len = u32::try_from(snapshot.len()).ok()?.to_be_bytes();
+            send(&[&[COPY], &len, &encode_ballot(&copy.ballot, &copy.voters)]).await?;
+            for part in snapshot.chunks(PART_BYTES_MAX) {
+                send(&[part]).await?;
+            }
+        } else {
+            let leader = self.leader().filter(|leader| *leader != peer.node)?;
+            let address = self.context.catalog().image().address(leader)?.clone();
+            let mut frame = vec![REDIRECT];
+            put_string(&mut frame, &address.host);
+            send(&[&frame, &address.port.to_be_bytes()]).await?;
+        }
+        // The requester closes the connection once it has read everything.
+        self.context.runtime.limited(FRAME_TIMEOUT, link.receive(0)).await.map(drop)
+    }
+
+    /// `None` unless this broker can prove that it has every committed entry.
+    async fn metadata_copy(self: &Rc<Self>, requester: ReplicaKey) -> Option<MetadataCopy> {
+        let own = self.context.node.replica_key();
+        let voters = self.voter_status().1;
+        // One of two voters cannot commit, but its log has every committed entry and is the only log left.
+        let has_only_log = voters.len() == 2 && voters.contains(&requester);
+        let mut barrier = None;
+        if !has_only_log {
+            // An entry that commits without the requester supersedes every vote and acknowledgement that the requester
+            // forgot.
+            let (proposed, settled) = self.with_voter(|voter| voter.propose(&[])).await?;
+            self.log_voter_error(settled);
+            let position = proposed.ok()?;
+            self.wait_for_metadata_index(position.index, self.context.monotonic().after(BARRIER_TIMEOUT))
+                .await
+                .then_some(())?;
+            barrier = Some(position);
+        }
+        let copy = |member: &QuorumMember<R::Disk>| {
+            let QuorumMember::Voter(voter) = member else { return None };
+            let term = voter.status().term;
+            let image = match barrier {
+                Some(barrier) => (barrier.term == term).then(|| voter.image().clone())?,
+                None => {
+                    voter.log_end_image().ok().filter(|newest| newest.voters() == voter.image().voters())?
+                }
+            };
+            let ballot = Ballot { term, vote: Some(own.voter()), committed: image.position().index };
+            Some(MetadataCopy { image, ballot, voters: voter.voters().to_vec() })
+        };
+        self.with_member(copy).await
+    }
+}

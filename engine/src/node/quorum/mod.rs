@@ -1,0 +1,42 @@
+//! The metadata quorum. [`MetadataQuorum`](state::MetadataQuorum) runs this broker's voter or observer on core 0.
+//! [`QuorumClient`](client::QuorumClient) gives every core access to it.
+//!
+//! A standalone broker is a quorum of one. It uses the same code, but does not start the background tasks.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `state` | the state of `MetadataQuorum` |
+//! | `raft_driver` | driving the voter and publishing committed metadata |
+//! | `raft_inbox` | the queue of incoming Raft messages |
+//! | `observe` | fetching committed metadata as an observer, and serving such fetches |
+//! | `reconnects` | a voter's metadata fetch over each new connection |
+//! | `describe` | reporting the progress of voters and observers |
+//! | `propose` | proposing a metadata change to the active controller |
+//! | `change_log` | logging leader and ISR changes with their cause |
+//! | `client` | metadata changes from any core |
+//! | `changes` | deciding and committing one change at a time |
+//! | `requested_change` | retrying a client's change until its timeout |
+//! | `error` | the errors of metadata changes |
+//! | `publisher` | the listener that applies committed metadata on each core |
+//! | `metadata_copy` | copying the metadata to a starting broker |
+//! | `rollback` | detecting a rolled-back directory; preserving the data of a diverged broker |
+//! | `rollback_evidence` | the stored metadata progress of other brokers |
+//! | `voter_set` | reading and changing the voter set |
+
+pub(crate) mod change_log;
+pub(crate) mod changes;
+pub(crate) mod client;
+mod describe;
+pub(crate) mod error;
+pub(crate) mod metadata_copy;
+mod observe;
+pub(crate) mod propose;
+pub(crate) mod publisher;
+mod raft_driver;
+pub(crate) mod raft_inbox;
+pub(crate) mod reconnects;
+pub(crate) mod requested_change;
+mod rollback;
+pub(crate) mod rollback_evidence;
+pub(crate) mod state;
+mod voter_set;

@@ -1,0 +1,231 @@
+//! Replicates committed metadata by long polling. Observers always fetch this way. So does a voter without a leader,
+//! because it may have been removed from the voter set, or the leader may not know that it was added.
+//!
+//! Any broker can serve a fetch, since committed metadata is the same everywhere. The active controller is preferred
+//! because it learns of commits first. Without it, the fetcher rotates through all brokers, as two observers that only
+//! fetched from each other would make no progress.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::reconnects::Reconnects;
+use super::state::{FetchedMetadata, MetadataQuorum, ObserverProgress};
+use crate::base::{CoreId, NodeId};
+use crate::io::Runtime;
+use crate::metadata::Position;
+use crate::metadata::storage::decode_snapshot;
+use crate::node::peers::metadata_response::EncodedMetadataResponse;
+use crate::node::peers::pending::PendingRequest;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::quorum::{CommittedMetadata, ELECTION_TIMEOUT_MAX, MetadataCatchUpError, QuorumMember};
+
+/// How long a fetch waits for new metadata before it gets an empty response.
+const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// A broker that has not responded by then is down, or cannot reach this broker.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A voter starts fetching after this long without a leader.
+const LEADERLESS_MAX: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(2);
+
+/// How often a broker logs that the quorum has no leader.
+const LEADERLESS_REPORT_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The pause between attempts while there is no connection.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+
+/// An observer that has not fetched for this long is omitted from quorum descriptions.
+const OBSERVER_TTL: Duration = Duration::from_secs(10);
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Fetches committed metadata from other brokers until the task is stopped.
+    pub(in crate::node) async fn run_metadata_fetcher(self: Rc<Self>) {
+        let mut last = None;
+        let mut leader_seen_at = self.context.monotonic();
+        let (mut reconnects, mut reported) = (Reconnects::default(), leader_seen_at);
+        loop {
+            let now = self.context.monotonic();
+            if self.leader().is_some() {
+                leader_seen_at = now;
+            } else if now.since(leader_seen_at.max(reported)) >= LEADERLESS_REPORT_INTERVAL {
+                reported = now;
+                self.report_no_quorum();
+            }
+            let mut reconnected = None;
+            if self.is_voter() {
+                let numbered = |node| (node, self.peers.connection((node, CoreId(0))));
+                reconnected =
+                    reconnects.next(self.peers.connected().into_iter().map(numbered), &self.voter_nodes());
+                if reconnected.is_none() && now.since(leader_seen_at) < LEADERLESS_MAX {
+                    self.context.runtime.sleep(FETCH_WAIT_MAX).await;
+                    continue;
+                }
+            }
+            let Some(source) = reconnected.or_else(|| self.next_metadata_source(last)) else {
+                self.context.runtime.sleep(RETRY_BACKOFF).await;
+                continue;
+            };
+            last = Some(source);
+            let request = self.peers.begin_request();
+            let request_id = request.id();
+            let after = self.with_member(|member| member.durable_image().position()).await;
+            if self.peers.send(source, RpcMessage::FetchMetadata { request_id, after }.encode()).is_err() {
+                self.context.runtime.sleep(RETRY_BACKOFF).await;
+                continue;
+            }
+            match self.wait_for_fetched_metadata(request).await {
+                Some(response) => {
+                    reconnects.complete(source);
+                    self.apply_fetched_metadata(source, response).await;
+                }
+                None if self.reported_leader.get() == Some(source) => self.reported_leader.set(None),
+                None => {}
+            }
+        }
+    }
+
+    fn report_no_quorum(&self) {
+        let ids = |nodes: Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+        let (voters, connected) = (ids(self.voter_nodes()), ids(self.peers.connected()));
+        let remedy = no_quorum_remedy(self.context.node.id.0, &voters, &connected);
+        tracing::error!(?voters, ?connected, "the metadata quorum has no leader: {remedy}");
+    }
+
+    /// The broker to fetch from next: the active controller, or else the connected broker after `last`.
+    fn next_metadata_source(&self, last: Option<NodeId>) -> Option<NodeId> {
+        let connected = self.peers.connected();
+        let leader =
+            self.reported_leader.get().filter(|leader| !self.is_voter() && connected.contains(leader));
+        let next = || connected.iter().copied().find(|node| Some(*node) > last);
+        leader.or_else(next).or(connected.first().copied())
+    }
+
+    async fn wait_for_fetched_metadata(&self, request: PendingRequest<'_>) -> Option<FetchedMetadata> {
+        self.wait_until(self.context.monotonic().after(RESPONSE_TIMEOUT), || request.has_response()).await;
+        match request.into_response()? {
+            RpcMessage::FetchMetadataResponse { leader, voters, committed, .. } => {
+                Some(FetchedMetadata { leader, voters, committed })
+            }
+            _ => None,
+        }
+    }
+
+    async fn apply_fetched_metadata(self: &Rc<Self>, from: NodeId, response: FetchedMetadata) {
+        if let CommittedMetadata::Snapshot(bytes) = &response.committed
+            && !self.accepts_snapshot(|| decode_snapshot(bytes).ok().map(|image| image.position()))
+        {
+            self.context.runtime.sleep(FETCH_WAIT_MAX).await;
+            return;
+        }
+        let mut member = self.take_member().await;
+        let applied = match &mut member {
+            QuorumMember::Voter(voter) => {
+                let applied = voter.catch_up(response.committed).await;
+                let settled = self.drive_voter(voter).await;
+                if settled.is_ok() && matches!(applied, Ok(()) | Err(MetadataCatchUpError::Gap { .. })) {
+                    self.election_gate.borrow_mut().note_fetched(from);
+                }
+                self.log_voter_error(settled);
+                // A gap is harmless here: the Raft leader may have delivered the entries first.
+                applied.or_else(|error| {
+                    if matches!(error, MetadataCatchUpError::Gap { .. }) { Ok(()) } else { Err(error) }
+                })
+            }
+            QuorumMember::Observer(observer) => {
+                let applied = observer.apply_committed(response.committed).await;
+                // Track the stall, because a broker that cannot persist metadata never learns of new leaderships.
+                let since = applied
+                    .is_err()
+                    .then(|| self.stalled_since.get().unwrap_or_else(|| self.context.monotonic()));
+                self.stalled_since.set(since);
+                self.reported_leader.set(response.leader.filter(|leader| *leader != self.context.node.id));
+                self.reported_voters.replace(response.voters);
+                applied
+            }
+        };
+        self.release_member(member).await;
+        if let Err(error) = applied {
+            if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                tracing::error!(suppressed, broker = from.0, %error, "failed to apply metadata fetched from another broker; retrying");
+            }
+            self.context.runtime.sleep(FETCH_WAIT_MAX).await;
+        }
+    }
+
+    /// Serves another broker's fetch of the metadata committed after position `after`.
+    pub(in crate::node) async fn handle_fetch_metadata(
+        self: Rc<Self>,
+        to: NodeId,
+        request_id: u64,
+        after: Position,
+    ) {
+        let now = self.context.monotonic();
+        self.observers.borrow_mut().insert(to, ObserverProgress { end: after.index, at: now });
+        let (leader, deadline) = (self.leader(), now.after(FETCH_WAIT_MAX));
+        while self.applied_index.get() <= after.index
+            && self.leader() == leader
+            && self.context.monotonic() < deadline
+        {
+            let changed = self.changed.wait();
+            self.context.wait_at_most(deadline.since(self.context.monotonic()), changed).await;
+        }
+        if self.with_member(|member| member.contradicts(after)).await {
+            // A snapshot would silently replace the entries that the requester has committed.
+            return self.notify_diverged(to, after.index);
+        }
+        let missing = |member: &QuorumMember<R::Disk>| match member.committed_after(after) {
+            Some(entries) => CommittedMetadata::Entries(entries),
+            None => CommittedMetadata::Snapshot(self.snapshot.newer_than(after, member.durable_image())),
+        };
+        let committed = self.with_member(missing).await;
+        let response =
+            EncodedMetadataResponse::new(request_id, self.leader(), &self.voter_nodes(), &committed)
+                .into_message();
+        // The connection to a new broker may not be open yet. If this times out, that broker fetches elsewhere.
+        let deadline = self.context.monotonic().after(FETCH_WAIT_MAX);
+        while self.peers.send_to((to, CoreId(0)), response.clone()).is_err()
+            && self.context.monotonic() < deadline
+        {
+            self.context.runtime.sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// The observers that recently fetched from this broker, each with its last metadata index.
+    pub(super) fn observers(&self) -> Vec<(NodeId, u64)> {
+        let (now, voting) = (self.context.monotonic(), self.voter_nodes());
+        let mut observers = self.observers.borrow_mut();
+        observers.retain(|node, progress| now.since(progress.at) < OBSERVER_TTL && !voting.contains(node));
+        observers.iter().map(|(node, progress)| (*node, progress.end)).collect()
+    }
+}
+
+fn no_quorum_remedy(own: i32, voters: &[i32], connected: &[i32]) -> String {
+    let missing: Vec<_> =
+        voters.iter().filter(|voter| **voter != own && !connected.contains(voter)).collect();
+    if missing.is_empty() && !voters.is_empty() {
+        return "all voters are reachable from this broker; check their logs and the connections between them".to_owned();
+    }
+    let action = if missing.len() * 2 < voters.len() {
+        format!(
+            "a majority is running, but a voter that was restored from a copy waits for the others. Start the missing voters {missing:?}"
+        )
+    } else {
+        "start a majority of the voters".to_owned()
+    };
+    format!(
+        "{action} on their data directories. If those are lost for good, stop a surviving broker and run \
+         `ringlog cluster recover` on its directory"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::no_quorum_remedy;
+
+    #[test]
+    fn a_leaderless_majority_names_the_missing_voter() {
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[3]).contains("Start the missing voters [2]"));
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[4]).starts_with("start a majority"));
+        assert!(no_quorum_remedy(1, &[1, 2, 3], &[2, 3]).starts_with("all voters are reachable"));
+    }
+}

@@ -1,0 +1,235 @@
+//! Proposes metadata changes to the active controller, locally or over the network.
+//!
+//! Proposals use optimistic concurrency. Each broker decides on its own metadata, and sends the position of its last
+//! entry with the records. If the controller has a later entry, it rejects the proposal, and the broker catches up and
+//! decides again. Every decision is thus based on the state directly before it in the log, and client requests never
+//! need forwarding.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::error::ControlError;
+use super::state::MetadataQuorum;
+use crate::base::{Bug, CoreId, Instant, NodeId, planted};
+use crate::io::Runtime;
+use crate::metadata::{AppendError, MetadataRecord, Position};
+use crate::node::peers::rpc_message::{ProposalResult, RpcMessage};
+use crate::quorum::{ProposalOutcome, VoterError};
+
+/// How long a proposal waits for its commit or response. A controller election takes one or two seconds.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the active controller delays its own changes so that another broker can retry. A retry takes one round trip
+/// and one flush.
+const PRIORITY_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// A sole voter waits as long as its disk takes, because no other broker can commit a conflicting change.
+const SOLE_VOTER_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// How often sending a response is retried while the connection is not open.
+const RESEND_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The reason that a proposal did not complete.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::node) enum ProposalError {
+    /// The log has later entries, up to this index. The caller should catch up and decide again.
+    Stale(u64),
+    /// No active controller accepted the proposal. The caller should decide again.
+    NoLeader,
+    /// The proposal is committed, but this broker has not applied it yet.
+    NotYetApplied,
+    /// The proposal failed with an error that is returned to the requester.
+    Failed(ControlError),
+}
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Commits records that were decided on the metadata at `base`. On success, every core of this broker has applied
+    /// them. A proposal without records only checks that `base` is the latest position.
+    pub(super) async fn propose(
+        self: &Rc<Self>,
+        base: Position,
+        records: Vec<MetadataRecord>,
+    ) -> Result<(), ProposalError> {
+        let index = match self.leader() {
+            None => return Err(ProposalError::NoLeader),
+            Some(leader) if leader == self.context.node.id => {
+                self.propose_locally(base, &records).await?.index
+            }
+            Some(leader) => self.forward_proposal(leader, base, records).await?,
+        };
+        let is_applied = self.wait_for_metadata_index(index, self.change_deadline(COMMIT_TIMEOUT)).await;
+        if is_applied { Ok(()) } else { Err(ProposalError::NotYetApplied) }
+    }
+
+    /// Waits until every core has applied the metadata up to `index`. Returns `false` at the deadline.
+    pub(super) async fn wait_for_metadata_index(&self, index: u64, deadline: Instant) -> bool {
+        loop {
+            let changed = self.changed.wait();
+            if self.applied_index.get() >= index {
+                return true;
+            }
+            let now = self.context.monotonic();
+            if now >= deadline {
+                return false;
+            }
+            self.context.wait_at_most(deadline.since(now), changed).await;
+        }
+    }
+
+    async fn propose_locally(
+        self: &Rc<Self>,
+        base: Position,
+        records: &[MetadataRecord],
+    ) -> Result<Position, ProposalError> {
+        let proposed = self
+            .with_voter(|voter| {
+                if voter.last() != base && !planted(Bug::AcceptStaleProposal) {
+                    return Err(ProposalError::Stale(voter.last().index));
+                }
+                if records.is_empty() {
+                    return Ok(None);
+                }
+                let position = voter.propose(records).map_err(|error| match error {
+                    AppendError::NotLeader => ProposalError::NoLeader,
+                    error => ProposalError::Failed(error.into()),
+                })?;
+                self.local_proposals.borrow_mut().insert(position, None);
+                Ok(Some(position))
+            })
+            .await;
+        let Some((proposed, settled)) = proposed else { return Err(ProposalError::NoLeader) };
+        let Some(position) = proposed? else { return Ok(base) };
+        // Other voters may commit the entry even if the local write failed.
+        let is_sole_voter = self.voter_status().1.len() == 1;
+        let outcome = match settled {
+            Err(_) if is_sole_voter => None,
+            _ => self.wait_for_proposal_outcome(position).await,
+        };
+        self.local_proposals.borrow_mut().remove(&position);
+        self.log_voter_error(settled.clone());
+        match (outcome, settled) {
+            (_, Err(VoterError::Write(error))) if is_sole_voter => Err(ProposalError::Failed(error.into())),
+            (Some(ProposalOutcome::Committed), _) => Ok(position),
+            (Some(ProposalOutcome::Discarded), _) => Err(ProposalError::NoLeader),
+            _ => Err(ProposalError::Failed(ControlError::InDoubt)),
+        }
+    }
+
+    /// The deadline for a change that starts now. `limit` applies unless this broker is the sole voter.
+    pub(super) fn change_deadline(&self, limit: Duration) -> Instant {
+        let is_sole_voter = self.voter_status().1.len() == 1;
+        self.context.monotonic().after(if is_sole_voter { SOLE_VOTER_TIMEOUT } else { limit })
+    }
+
+    /// Waits for the outcome of a local proposal. Returns `None` on timeout.
+    async fn wait_for_proposal_outcome(&self, position: Position) -> Option<ProposalOutcome> {
+        let deadline = self.change_deadline(COMMIT_TIMEOUT);
+        loop {
+            let changed = self.changed.wait();
+            let outcome = self.local_proposals.borrow().get(&position).copied().flatten();
+            let now = self.context.monotonic();
+            if outcome.is_some() || now >= deadline {
+                return outcome;
+            }
+            self.context.wait_at_most(deadline.since(now), changed).await;
+        }
+    }
+
+    /// Sends a proposal to the active controller. Returns the index of the committed entry, or of the last entry if
+    /// there are no records.
+    async fn forward_proposal(
+        self: &Rc<Self>,
+        leader: NodeId,
+        base: Position,
+        records: Vec<MetadataRecord>,
+    ) -> Result<u64, ProposalError> {
+        let propose = |request_id| RpcMessage::Propose { request_id, base, records };
+        let request = self.peers.send_request(leader, propose).ok_or(ProposalError::NoLeader)?;
+        // A deposed, disconnected controller will not respond. Waiting for it would block other changes, including
+        // the one that fences it.
+        let is_lost = || self.leader() != Some(leader) && self.peers.connection((leader, CoreId(0))) == 0;
+        self.wait_until(self.context.monotonic().after(COMMIT_TIMEOUT), || {
+            request.has_response() || is_lost()
+        })
+        .await;
+        let verdict = match request.into_response() {
+            Some(RpcMessage::ProposeResponse { verdict, .. }) => Some(verdict),
+            _ => None,
+        };
+        match verdict {
+            Some(ProposalResult::Committed(index)) => Ok(index),
+            Some(ProposalResult::Stale(index)) => Err(ProposalError::Stale(index)),
+            Some(ProposalResult::NotLeader) => Err(ProposalError::NoLeader),
+            Some(ProposalResult::Refused) => {
+                Err(ProposalError::Failed(ControlError::ControllerWriteFailed(leader)))
+            }
+            Some(ProposalResult::InDoubt) | None => Err(ProposalError::Failed(ControlError::InDoubt)),
+        }
+    }
+
+    /// Handles a proposal from a broker that considers this broker the active controller.
+    pub(in crate::node) async fn handle_proposal(
+        self: &Rc<Self>,
+        from: NodeId,
+        request_id: u64,
+        base: Position,
+        records: Vec<MetadataRecord>,
+    ) {
+        // A broker that was fenced because it is unreachable must not register again, or evict its followers from the
+        // ISR.
+        let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
+        let proposed = if is_reachable {
+            self.propose_locally(base, &records).await
+        } else {
+            Err(ProposalError::NoLeader)
+        };
+        let verdict = match proposed {
+            Ok(position) => {
+                let priority = &self.priority_proposer;
+                priority.set(priority.get().filter(|node| *node != from));
+                ProposalResult::Committed(position.index)
+            }
+            Err(ProposalError::Stale(newest)) => {
+                self.prioritize_proposer(from);
+                ProposalResult::Stale(newest)
+            }
+            Err(ProposalError::NoLeader) => ProposalResult::NotLeader,
+            Err(ProposalError::NotYetApplied | ProposalError::Failed(ControlError::InDoubt)) => {
+                ProposalResult::InDoubt
+            }
+            Err(ProposalError::Failed(error)) => {
+                tracing::error!(broker = from.0, %error, "failed to commit a metadata change proposed by another broker");
+                ProposalResult::Refused
+            }
+        };
+        // The connection to a broker that has just started may not be open yet.
+        let (response, deadline) = (
+            RpcMessage::ProposeResponse { request_id, verdict }.encode(),
+            self.context.monotonic().after(COMMIT_TIMEOUT),
+        );
+        while self.peers.send(from, response.clone()).is_err() && self.context.monotonic() < deadline {
+            self.context.runtime.sleep(RESEND_INTERVAL).await;
+        }
+    }
+
+    /// Holds back this broker's next change so that another broker can retry a stale proposal. The active controller
+    /// sees every commit first, and could otherwise starve the other brokers.
+    fn prioritize_proposer(self: &Rc<Self>, to: NodeId) {
+        if self.priority_proposer.get().is_some() {
+            return;
+        }
+        self.priority_proposer.set(Some(to));
+        let quorum = self.clone();
+        self.context.runtime.spawn(async move {
+            let _guard = quorum.change_lock.lock().await;
+            let deadline = quorum.context.monotonic().after(PRIORITY_TIMEOUT);
+            while quorum.priority_proposer.get().is_some() && quorum.context.monotonic() < deadline {
+                quorum
+                    .context
+                    .wait_at_most(deadline.since(quorum.context.monotonic()), quorum.changed.wait())
+                    .await;
+            }
+            quorum.priority_proposer.set(None);
+        });
+    }
+}

@@ -1,0 +1,191 @@
+//! Drives the Raft voter with ticks and messages, sends its output and publishes committed metadata to every core.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::state::MetadataQuorum;
+use crate::base::{CoreId, NodeId};
+use crate::io::Runtime;
+use crate::metadata::Image;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::quorum::{
+    QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter, VoterError,
+};
+
+/// The Raft tick interval.
+const TICK: Duration = Duration::from_millis(50);
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Runs `step` on the voter and performs the resulting I/O. Returns `None` if this broker is an observer. When it
+    /// returns, every core has applied the committed metadata.
+    ///
+    /// The future is not cancel-safe: dropping it would lose the voter.
+    pub(in crate::node) async fn with_voter<T>(
+        self: &Rc<Self>,
+        step: impl FnOnce(&mut Voter<R::Disk>) -> T,
+    ) -> Option<(T, Result<(), VoterError>)> {
+        let mut voter = match self.take_member().await {
+            QuorumMember::Voter(voter) => voter,
+            observer => {
+                self.put_member(observer);
+                return None;
+            }
+        };
+        let value = step(&mut voter);
+        let settled = self.drive_voter(&mut voter).await;
+        self.release_member(QuorumMember::Voter(voter)).await;
+        Some((value, settled))
+    }
+
+    /// Performs the voter's pending writes and sends, and records the outcomes of its proposals.
+    pub(super) async fn drive_voter(&self, voter: &mut Voter<R::Disk>) -> Result<(), VoterError> {
+        let unreachable = RefCell::new(Vec::new());
+        let settled = voter
+            .process_ready(|message| {
+                let to = message.to;
+                if !self.send_raft_message(message) {
+                    unreachable.borrow_mut().push(to);
+                }
+            })
+            .await;
+        unreachable.into_inner().into_iter().for_each(|to| voter.disconnected(to));
+        let is_stalled = voter.image().position() != voter.durable_image().position();
+        self.stalled_since
+            .set(is_stalled.then(|| self.stalled_since.get().unwrap_or_else(|| self.context.monotonic())));
+        self.record_outcomes(voter);
+        settled
+    }
+
+    /// Releases the voter or observer to other tasks. It first switches roles if the voter set has changed, and
+    /// afterwards publishes the committed metadata.
+    pub(super) async fn release_member(self: &Rc<Self>, member: QuorumMember<R::Disk>) {
+        let was_voter = matches!(member, QuorumMember::Voter(_));
+        let (member, changed) = member.update_role(self.context.node.replica_key()).await;
+        match (changed, was_voter == matches!(member, QuorumMember::Voter(_))) {
+            (Err(error), _)
+                if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) =>
+            {
+                tracing::error!(suppressed, %error, "failed to persist this broker's switch between voter and observer of the metadata quorum");
+            }
+            (Ok(()), false) if was_voter => {
+                tracing::info!("this broker is no longer a metadata quorum voter")
+            }
+            (Ok(()), false) => tracing::info!("this broker is now a metadata quorum voter"),
+            _ => {}
+        }
+        let image = member.durable_image().clone();
+        self.put_member(member);
+        self.publish_image(image).await;
+    }
+
+    fn send_raft_message(&self, message: RaftMessage) -> bool {
+        let to = self.node_of(message.to);
+        to.is_some_and(|to| self.peers.send(to, RpcMessage::Quorum(message).encode()).is_ok())
+    }
+
+    /// Applies a committed metadata image on every core of this broker.
+    async fn publish_image(self: &Rc<Self>, image: Image) {
+        let index = image.position().index;
+        if index <= self.applied_index.get() {
+            return;
+        }
+        self.publisher.publish(image.clone());
+        // The cores apply it concurrently: each visits every changed partition, and a failover changes thousands.
+        let apply = |other| {
+            let image = image.clone();
+            self.context.call(&self.publisher, CoreId(other), move |publisher| async move {
+                publisher.publish(image)
+            })
+        };
+        join_all((1..self.context.node.cores).map(apply)).await;
+        // A diverged log advances only when a quorum continues its history, or after a quorum recovery.
+        self.context.node.is_diverged.store(false, Ordering::Relaxed);
+        self.applied_index.set(self.applied_index.get().max(index));
+        self.changed.notify();
+    }
+
+    /// Ticks the voter until the task is stopped.
+    pub(in crate::node) async fn run_raft_ticks(self: Rc<Self>) {
+        loop {
+            self.context.runtime.beat(TICK).await;
+            self.snapshot.release_if_unused();
+            let now = self.context.monotonic();
+            if self.is_voter()
+                && let Some(((), settled)) = self.with_voter(|voter| voter.tick(now)).await
+            {
+                self.log_voter_error(settled);
+            }
+        }
+    }
+
+    /// Feeds queued Raft messages to the voter, in order, until the task is stopped.
+    pub(in crate::node) async fn process_raft_messages(self: Rc<Self>) {
+        loop {
+            let (from, message) = self.raft_inbox.next().await;
+            if message.to != self.context.node.replica_key().voter() {
+                // The message is addressed to this broker's previous data directory.
+                continue;
+            }
+            self.record_voter_id(from, message.from);
+            if let RaftMessageBody::Snapshot { position, .. } = message.body
+                && !self.accepts_snapshot(|| Some(position))
+            {
+                continue;
+            }
+            let step = |voter: &mut Voter<R::Disk>| {
+                if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
+            };
+            let Some((stepped, settled)) = self.with_voter(step).await else { continue };
+            if let Err(RaftMessageError::Diverged { .. }) = stepped {
+                self.handle_diverged(from, self.applied_index.get());
+            } else if let Err(refused) = stepped
+                && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+            {
+                tracing::warn!(suppressed, broker = from.0, "rejected a metadata quorum message: {refused}");
+            }
+            self.log_voter_error(settled);
+        }
+    }
+
+    fn passes_election_gate(&self, voter: &mut Voter<R::Disk>, from: NodeId, message: &RaftMessage) -> bool {
+        let (node, now) = (&self.context.node, self.context.monotonic());
+        let registered = voter.image().session(node.id).map(|session| session.incarnation);
+        // The entry that registers this incarnation follows everything that earlier ones acknowledged.
+        if registered == Some(node.incarnation) || node.starts.is_first_start() {
+            return true;
+        }
+        let is_rolled_back = self.rollback.is_rolled_back(&node.starts, registered);
+        if is_rolled_back && let Some(suppressed) = self.context.log_limiter.admit(now) {
+            tracing::warn!(
+                suppressed,
+                "the data directory lacks the state of this broker's last run: it was restored from a copy, or last used by an \
+                 older release. The broker does not vote in the metadata quorum until it has compared its log with the other voters"
+            );
+        }
+        let own = RestartedVoter { last: voter.last(), voters: voter.voter_set(), is_rolled_back };
+        let mut gate = self.election_gate.borrow_mut();
+        let is_admitted = gate.admits(from, message, &own, now);
+        let is_request = matches!(message.body, RaftMessageBody::VoteRequest { .. });
+        if (is_request || matches!(message.body, RaftMessageBody::Vote { .. }))
+            && voter.status().leader.is_none()
+            && let Some(count) =
+                gate.terms_to_skip(&own, now, crc32c::crc32c(node.incarnation.as_bytes()).to_be_bytes()[0])
+        {
+            voter.skip_terms(count);
+        }
+        // Raft rejects a request with a stale term, and the candidate learns the current term from that.
+        is_admitted || is_request && message.term < voter.status().term
+    }
+
+    pub(super) fn log_voter_error(&self, settled: Result<(), VoterError>) {
+        if let Err(error) = settled
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
+            tracing::error!(suppressed, %error, "metadata quorum operation failed");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Detects a directory that was restored from a snapshot of a running broker, and contains a rollback that went
+//! undetected.
+//!
+//! A short metadata log proves nothing, because a broker that crashed lags too. Each broker therefore reports its
+//! durable commit index to its peers. They store the report and return it at the start of every connection, so a
+//! restarted broker has checked it before it sees a vote or an entry from that peer.
+//!
+//! If no such peer was reachable, the quorum may have overwritten committed entries. A broker that still has them has
+//! diverged: it refuses metadata snapshots and replication, which would destroy the only copy of the lost history.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::state::MetadataQuorum;
+use crate::base::{CoreId, NodeId};
+use crate::controller::is_quorum_recovery;
+use crate::io::Runtime;
+use crate::metadata::{MetadataProgress, Position};
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::peer::ProtocolVersions;
+
+/// The pause after each write of `meta/progress`, so that a burst of metadata changes costs few flushes.
+const FLUSH_PAUSE: Duration = Duration::from_millis(250);
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Call before the first connection opens.
+    pub(in crate::node) fn load_progress(&self) {
+        let file = &self.context.node.stored_progress;
+        file.brokers.values().for_each(|report| self.return_on_connect(*report));
+        self.rollback.load(file.clone());
+    }
+
+    fn return_on_connect(&self, report: MetadataProgress) {
+        self.peers.set_progress_message(report.node, RpcMessage::Progress(report).encode());
+    }
+
+    /// Reports each new commit index, until the task is stopped. Observers report only to voters, which keeps the traffic
+    /// linear.
+    pub(in crate::node) async fn report_progress(self: Rc<Self>) {
+        let (node, incarnation) = (self.context.node.id, self.context.node.incarnation);
+        let mut sent = BTreeMap::new();
+        loop {
+            let changed = self.changed.wait();
+            // Until this incarnation registers, the peers must keep the report of the previous one.
+            if self.context.catalog().image().incarnation(node) == Some(incarnation) {
+                let report = MetadataProgress { node, incarnation, index: self.applied_index.get() };
+                let peers = if self.is_voter() { self.peers.connected() } else { self.voter_nodes() };
+                for peer in peers {
+                    let state = (self.peers.connection((peer, CoreId(0))), report.index);
+                    if sent.get(&peer) != Some(&state)
+                        && self.send_if_supported(peer, &RpcMessage::Progress(report))
+                    {
+                        sent.insert(peer, state);
+                    }
+                }
+            }
+            changed.await;
+        }
+    }
+
+    /// Writes `meta/progress` whenever it changes, until the task is stopped.
+    pub(in crate::node) async fn store_progress(self: Rc<Self>) {
+        loop {
+            self.rollback.until_dirty().await;
+            self.flush_progress().await;
+            self.context.runtime.sleep(FLUSH_PAUSE).await;
+        }
+    }
+
+    /// Writes `meta/progress` now, if it has changed.
+    pub(in crate::node) async fn flush_progress(&self) {
+        if let Err(error) = self.rollback.flush(&self.disk).await
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
+            tracing::warn!(suppressed, %error, "failed to store the metadata progress of other brokers");
+        }
+    }
+
+    /// Handles a peer's own report, or the report of this broker that it returns.
+    pub(in crate::node) fn handle_progress(&self, from: NodeId, report: MetadataProgress) {
+        let evidence = &self.rollback;
+        if report.node == from {
+            self.return_on_connect(report);
+            evidence.update(|file| {
+                file.brokers.insert(from, report);
+            });
+        } else if evidence.check(&self.context.node.starts, report) {
+            tracing::warn!(
+                broker = from.0,
+                index = report.index,
+                "the data directory was restored from a copy: it lacked metadata that this broker had reported as durable"
+            );
+        }
+    }
+
+    /// On the active controller: notifies a broker that its committed entry at `index` is not in the quorum's log.
+    pub(super) fn notify_diverged(&self, to: NodeId, index: u64) {
+        if self.leader() == Some(self.context.node.id) {
+            self.send_if_supported(to, &RpcMessage::Diverged { index });
+        }
+    }
+
+    /// Records that the active controller contradicts the metadata that is committed here through `index`.
+    pub(in crate::node) fn handle_diverged(&self, controller: NodeId, index: u64) {
+        if index != self.applied_index.get() {
+            return;
+        }
+        if !self.context.node.is_diverged.swap(true, Ordering::Relaxed) {
+            self.rollback.update(|file| file.diverged_at = Some(index));
+        }
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            tracing::error!(
+                suppressed,
+                controller = controller.0,
+                index,
+                "this broker has committed metadata that the quorum lost when a voter was restored from a copy. It keeps its data and \
+                 stays out of the cluster. Save its records with server.read_only=true, then restart it with an empty data directory"
+            );
+        }
+    }
+
+    /// Whether a metadata snapshot may replace the local log. An operator who recovers the quorum has accepted the loss.
+    pub(super) fn accepts_snapshot(&self, position: impl FnOnce() -> Option<Position>) -> bool {
+        !self.context.node.is_diverged.load(Ordering::Relaxed)
+            || position().is_some_and(|position| is_quorum_recovery(self.applied_index.get(), position.index))
+    }
+
+    fn send_if_supported(&self, to: NodeId, message: &RpcMessage) -> bool {
+        self.peers.protocol_to((to, CoreId(0))) >= ProtocolVersions::REPLICA_RECOVERY
+            && self.peers.send(to, message.encode()).is_ok()
+    }
+}

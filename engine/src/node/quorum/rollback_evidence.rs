@@ -1,0 +1,64 @@
+//! What this broker knows about rollbacks of its own data directory and of its peers'.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use crate::base::Signal;
+use crate::io::{Disk, DiskError};
+use crate::metadata::{MetadataProgress, ProgressFile, StartHistory};
+use crate::node::sync::local_lock::LocalLock;
+
+/// The metadata progress reported by peers, and the rollbacks that it has revealed. It lives on core 0.
+#[derive(Default)]
+pub(in crate::node) struct RollbackEvidence {
+    /// Earlier incarnations of this broker that reported more metadata than they left in this directory.
+    rolled_back: RefCell<BTreeSet<Uuid>>,
+    file: RefCell<ProgressFile>,
+    is_dirty: Cell<bool>,
+    changed: Signal,
+    writing: LocalLock,
+}
+
+impl RollbackEvidence {
+    /// Starts from the file that was read at boot.
+    pub(super) fn load(&self, file: ProgressFile) {
+        self.file.replace(file);
+    }
+
+    /// Checks a peer's record of this broker. Returns whether it is new proof of a rollback.
+    pub(super) fn check(&self, starts: &StartHistory, seen: MetadataProgress) -> bool {
+        starts.log_end(seen.incarnation).is_some_and(|end| end < seen.index)
+            && self.rolled_back.borrow_mut().insert(seen.incarnation)
+    }
+
+    /// Whether the directory lacks some or all of what the `registered` incarnation wrote.
+    pub(super) fn is_rolled_back(&self, starts: &StartHistory, registered: Option<Uuid>) -> bool {
+        registered.is_some_and(|id| starts.log_end(id).is_none() || self.rolled_back.borrow().contains(&id))
+    }
+
+    /// Changes the file in memory.
+    pub(super) fn update(&self, change: impl FnOnce(&mut ProgressFile)) {
+        change(&mut self.file.borrow_mut());
+        self.is_dirty.set(true);
+        self.changed.notify();
+    }
+
+    /// Waits until there is something to flush.
+    pub(super) async fn until_dirty(&self) {
+        while !self.is_dirty.get() {
+            self.changed.wait().await;
+        }
+    }
+
+    /// Makes all earlier updates durable.
+    pub(super) async fn flush<D: Disk>(&self, disk: &D) -> Result<(), DiskError> {
+        let _writing = self.writing.lock().await;
+        if !self.is_dirty.replace(false) {
+            return Ok(());
+        }
+        let file = self.file.borrow().clone();
+        file.write(disk).await.inspect_err(|_| self.is_dirty.set(true))
+    }
+}

@@ -1,0 +1,265 @@
+//! This broker's metadata quorum state: its voter or observer, and the locks that serialize changes.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use uuid::Uuid;
+
+use super::publisher::MetadataPublisher;
+use super::raft_inbox::RaftInbox;
+use super::rollback_evidence::RollbackEvidence;
+use crate::base::{Instant, NodeId, Signal, VoterId};
+use crate::io::Runtime;
+use crate::metadata::{Position, ReplicaKey};
+use crate::node::context::CoreContext;
+use crate::node::peers::metadata_response::SharedSnapshot;
+use crate::node::peers::queues::PeerRpc;
+use crate::node::sync::local_lock::LocalLock;
+use crate::quorum::{
+    CommittedMetadata, ElectionGate, ProposalOutcome, QuorumMember, QuorumStatus, RaftMessage, Voter,
+};
+
+/// The response to a fetch of committed metadata.
+#[derive(Clone, PartialEq, Debug)]
+pub(in crate::node) struct FetchedMetadata {
+    /// The active controller, as known to the responding broker.
+    pub(in crate::node) leader: Option<NodeId>,
+    /// The voters, as known to the responding broker.
+    pub(in crate::node) voters: Vec<NodeId>,
+    pub(in crate::node) committed: CommittedMetadata,
+}
+
+/// The last metadata fetch that this broker received from an observer.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) struct ObserverProgress {
+    /// The observer has all entries up to this index.
+    pub(in crate::node) end: u64,
+    pub(in crate::node) at: Instant,
+}
+
+/// This broker's quorum voter or observer, and the operations that wait for it. It lives on core 0.
+pub(in crate::node) struct MetadataQuorum<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) disk: R::Disk,
+    pub(super) peers: Rc<PeerRpc<R>>,
+    pub(super) publisher: Rc<MetadataPublisher>,
+    member: RefCell<Option<QuorumMember<R::Disk>>>,
+    /// The voter set. It is empty while this broker is an observer.
+    voters: RefCell<Vec<ReplicaKey>>,
+    /// The voter id that each broker used in Raft messages. It covers voters that the local log does not list yet.
+    voter_ids_seen: RefCell<BTreeMap<NodeId, VoterId>>,
+    member_released: Signal,
+    /// The voter's status after its last step, or `None` on an observer.
+    status: RefCell<Option<QuorumStatus>>,
+    /// On an observer: the active controller, according to the last fetch response.
+    pub(super) reported_leader: Cell<Option<NodeId>>,
+    pub(super) reported_voters: RefCell<Vec<NodeId>>,
+    /// The observers that fetch from this broker.
+    pub(super) observers: RefCell<BTreeMap<NodeId, ObserverProgress>>,
+    /// The snapshot for observers that lag beyond the retained entries.
+    pub(super) snapshot: SharedSnapshot,
+    pub(super) producer_ids: Cell<(i64, i64)>,
+    /// Serializes the metadata changes that this broker decides.
+    pub(super) change_lock: LocalLock,
+    /// Client requests queue here before `change_lock`, and leave the queue when they time out.
+    pub(super) client_change_lock: LocalLock,
+    /// The metadata index that every core of this broker has applied.
+    pub(super) applied_index: Cell<u64>,
+    /// Notified when the quorum state changes, metadata is applied or a response arrives.
+    pub(super) changed: Signal,
+    /// This voter's pending proposals, by log position.
+    pub(super) local_proposals: RefCell<BTreeMap<Position, Option<ProposalOutcome>>>,
+    /// Restricts elections until this broker has registered.
+    pub(super) election_gate: RefCell<ElectionGate>,
+    pub(super) rollback: RollbackEvidence,
+    /// Raft messages that the voter has not processed yet.
+    pub(super) raft_inbox: RaftInbox,
+    /// A broker whose proposal was stale. It may retry before this broker makes its next change.
+    pub(super) priority_proposer: Cell<Option<NodeId>>,
+    /// Since when this broker has been unable to persist, and therefore to apply, committed metadata.
+    pub(super) stalled_since: Cell<Option<Instant>>,
+}
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Creates the state around an opened voter or observer.
+    #[must_use]
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        disk: &R::Disk,
+        peers: &Rc<PeerRpc<R>>,
+        publisher: &Rc<MetadataPublisher>,
+        member: QuorumMember<R::Disk>,
+    ) -> Rc<Self> {
+        let quorum = MetadataQuorum {
+            context: context.clone(),
+            disk: disk.clone(),
+            peers: peers.clone(),
+            publisher: publisher.clone(),
+            status: RefCell::default(),
+            voters: RefCell::default(),
+            voter_ids_seen: RefCell::default(),
+            reported_leader: Cell::new(None),
+            reported_voters: RefCell::default(),
+            observers: RefCell::default(),
+            snapshot: SharedSnapshot::default(),
+            applied_index: Cell::new(member.durable_image().position().index),
+            member: RefCell::default(),
+            member_released: Signal::new(),
+            producer_ids: Cell::new((0, 0)),
+            change_lock: LocalLock::default(),
+            client_change_lock: LocalLock::default(),
+            changed: Signal::new(),
+            local_proposals: RefCell::default(),
+            election_gate: RefCell::default(),
+            rollback: RollbackEvidence::default(),
+            raft_inbox: RaftInbox::default(),
+            priority_proposer: Cell::new(None),
+            stalled_since: Cell::new(None),
+        };
+        quorum.put_member(member);
+        Rc::new(quorum)
+    }
+
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        assert!(self.is_voter() || self.voters.borrow().is_empty(), "an observer keeps no voter set");
+        let applied = self.context.catalog().image().position().index;
+        assert!(self.applied_index.get() <= applied, "metadata counts as applied before core 0 has it");
+        let (next, end) = self.producer_ids.get();
+        assert!(next <= end, "producer ids were issued beyond the allocated block");
+    }
+
+    /// The metadata index that every core of this broker has applied.
+    pub(in crate::node) fn applied_index(&self) -> u64 {
+        self.applied_index.get()
+    }
+
+    /// Since when this broker has been unable to persist committed metadata.
+    pub(in crate::node) fn stalled_since(&self) -> Option<Instant> {
+        self.stalled_since.get()
+    }
+
+    /// Whether this broker is the active controller.
+    pub(in crate::node) fn is_leader(&self) -> bool {
+        self.leader() == Some(self.context.node.id)
+    }
+
+    /// Whether the data directory lacks state that the `registered` incarnation wrote.
+    pub(in crate::node) fn is_rolled_back(&self, registered: Option<Uuid>) -> bool {
+        self.rollback.is_rolled_back(&self.context.node.starts, registered)
+    }
+
+    /// Queues a message for the voter. Waits while the queue is full.
+    pub(in crate::node) async fn enqueue_raft_message(
+        &self,
+        from: NodeId,
+        message: RaftMessage,
+        bytes: usize,
+    ) {
+        self.raft_inbox.push(from, message, bytes).await;
+    }
+
+    /// Waits until `is_done` or the deadline. The condition is evaluated after each change of the quorum state and each
+    /// response to a control request.
+    pub(in crate::node) async fn wait_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
+        loop {
+            let (changed, now) = (self.changed.wait(), self.context.monotonic());
+            if is_done() || now >= deadline {
+                return;
+            }
+            self.context.wait_at_most(deadline.since(now), changed).await;
+        }
+    }
+
+    /// Makes the callers of [`Self::wait_until`] evaluate their conditions.
+    pub(in crate::node) fn wake_waiters(&self) {
+        self.changed.notify();
+    }
+
+    /// Whether this broker is a voter now.
+    pub(in crate::node) fn is_voter(&self) -> bool {
+        self.status.borrow().is_some()
+    }
+
+    /// The voter's last status and the voter set, without waiting for a step in progress. An observer returns `None`
+    /// and an empty set.
+    pub(in crate::node) fn voter_status(&self) -> (Option<QuorumStatus>, Vec<ReplicaKey>) {
+        (self.status.borrow().clone(), self.voters.borrow().clone())
+    }
+
+    /// The broker ids of the voters, as known to this broker.
+    pub(in crate::node) fn voter_nodes(&self) -> Vec<NodeId> {
+        match self.is_voter() {
+            true => {
+                // After a disk replacement, a broker is briefly listed with both directory ids.
+                let nodes: BTreeSet<NodeId> = self.voters.borrow().iter().map(|key| key.node).collect();
+                nodes.into_iter().collect()
+            }
+            false => self.reported_voters.borrow().clone(),
+        }
+    }
+
+    /// The active controller, as known to this broker.
+    pub(in crate::node) fn leader(&self) -> Option<NodeId> {
+        match &*self.status.borrow() {
+            Some(status) => status.leader.and_then(|leader| self.node_of(leader)),
+            None => self.reported_leader.get(),
+        }
+    }
+
+    /// Maps a voter id to its broker id.
+    pub(super) fn node_of(&self, voter: VoterId) -> Option<NodeId> {
+        let known = self.voters.borrow().iter().find(|key| key.voter() == voter).map(|key| key.node);
+        known.or_else(|| {
+            self.voter_ids_seen.borrow().iter().find(|(_, id)| **id == voter).map(|(node, _)| *node)
+        })
+    }
+
+    /// Records the voter id that a broker uses in its Raft messages.
+    pub(super) fn record_voter_id(&self, node: NodeId, voter: VoterId) {
+        self.voter_ids_seen.borrow_mut().insert(node, voter);
+    }
+
+    /// Reads the voter or observer, after waiting until no other task holds it.
+    pub(super) async fn with_member<T>(&self, read: impl FnOnce(&QuorumMember<R::Disk>) -> T) -> T {
+        loop {
+            let wait = self.member_released.wait();
+            if let Some(member) = &*self.member.borrow() {
+                return read(member);
+            }
+            wait.await;
+        }
+    }
+
+    pub(super) async fn take_member(&self) -> QuorumMember<R::Disk> {
+        loop {
+            let wait = self.member_released.wait();
+            if let Some(member) = self.member.borrow_mut().take() {
+                return member;
+            }
+            wait.await;
+        }
+    }
+
+    /// Passes the outcomes of the voter's proposals to the tasks that wait for them.
+    pub(super) fn record_outcomes(&self, voter: &mut Voter<R::Disk>) {
+        for (position, outcome) in voter.take_outcomes() {
+            if let Some(slot) = self.local_proposals.borrow_mut().get_mut(&position) {
+                *slot = Some(outcome);
+            }
+        }
+    }
+
+    pub(super) fn put_member(&self, member: QuorumMember<R::Disk>) {
+        let (status, voters) = match &member {
+            QuorumMember::Voter(voter) => (Some(voter.status()), voter.voters().to_vec()),
+            QuorumMember::Observer(_) => (None, Vec::new()),
+        };
+        self.status.replace(status);
+        self.voters.replace(voters);
+        self.member.replace(Some(member));
+        self.member_released.notify();
+        self.changed.notify();
+    }
+}

@@ -1,0 +1,11 @@
+//! [`ReplicaRepair`](state::ReplicaRepair) restores corrupt or stale replicas from other brokers.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `state` | the state of `ReplicaRepair` |
+//! | `ranges` | repair of corrupt ranges from other replicas |
+//! | `rebuild` | when a corrupt or stale replica is discarded and replicated again |
+
+mod ranges;
+pub(crate) mod rebuild;
+pub(crate) mod state;

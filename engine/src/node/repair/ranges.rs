@@ -1,0 +1,159 @@
+//! Repairs corrupt ranges in place with the same batches from another replica. If that stalls, `rebuild` takes over.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::state::ReplicaRepair;
+use crate::base::{NodeId, PartitionKey};
+use crate::io::Runtime;
+use crate::log::DamagedRange;
+use crate::node::peers::queues::PeerCore;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::record::BatchHeader;
+use crate::replica::{RepairRequest, RepairResponse};
+use crate::shard::RepairError;
+
+/// How often a core requests its corrupt ranges from other replicas.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The maximum number of ranges requested in one round.
+const RANGES_PER_ROUND: usize = 16;
+
+/// The size limit of a repair response. A single larger batch is still sent.
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+
+impl<R: Runtime> ReplicaRepair<R> {
+    /// Repairs this core's corrupt replicas from their peers. Runs until its task is cancelled.
+    pub(in crate::node) async fn run_replica_repair(self: Rc<Self>) {
+        for round in 0_usize.. {
+            self.context.runtime.sleep(REPAIR_INTERVAL).await;
+            let corrupt = self.shard.scrubber().ranges_to_repair();
+            self.repairs.borrow_mut().retain(|key| corrupt.contains_key(key));
+            self.repairs.borrow_mut().expire_rebuilds(|key| self.shard.table().leader_epoch(key));
+            // Rotate, so that partitions that cannot be repaired do not starve the others.
+            let rotated = corrupt.iter().cycle().skip(round * RANGES_PER_ROUND % corrupt.len().max(1));
+            for (key, ranges) in rotated.take(RANGES_PER_ROUND.min(corrupt.len())) {
+                self.attempt_repair(*key, ranges);
+            }
+        }
+    }
+
+    /// Asks one peer for one range. Successive attempts go through every combination of the two.
+    fn attempt_repair(&self, key: PartitionKey, ranges: &[DamagedRange]) {
+        let catalog = self.context.catalog();
+        let image = catalog.image();
+        let Some(state) = image.partition(key) else { return };
+        let live = state.replicas.iter().filter(|&&node| node != self.context.node.id && image.is_live(node));
+        let mut peers: Vec<PeerCore> = live.map(|&node| (node, image.core_on(node, state))).collect();
+        peers.iter().for_each(|&peer| self.peers.connect_to_peer(peer));
+        // An attempt that cannot be sent must not count towards a rebuild.
+        peers.retain(|&peer| self.peers.connection(peer) != 0);
+        if peers.is_empty() {
+            return;
+        }
+        let attempt = self.repairs.borrow_mut().count_attempt(key);
+        let range = &ranges[attempt / peers.len() % ranges.len()];
+        self.request_range(peers[attempt % peers.len()], key, range);
+        if self.repairs.borrow().has_stalled(key) {
+            self.find_rebuild_source(key, range.first, &peers);
+        }
+    }
+
+    fn request_range(&self, peer: PeerCore, key: PartitionKey, range: &DamagedRange) {
+        let _ = self.peers.send_to(
+            peer,
+            RpcMessage::Repair(RepairRequest { key, first: range.first, end: range.end }).encode(),
+        );
+    }
+
+    /// Whether another replica may still have a corrupt range, so that readers should wait for it. A
+    /// replica that is down counts.
+    pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &DamagedRange) -> bool {
+        let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
+        let may_have =
+            |&node: &NodeId| node != self.context.node.id && !repairs.is_missing_on(key, range.first, node);
+        !self.context.node.read_only
+            && catalog.image().partition(key).is_some_and(|state| state.replicas.iter().any(may_have))
+    }
+
+    /// Sends a peer the leading batches of the range that it requested. Sends nothing if they cannot be read here.
+    pub(in crate::node) async fn handle_repair_request(
+        self: Rc<Self>,
+        peer: PeerCore,
+        request: RepairRequest,
+    ) {
+        // Limit memory use: batches may be large, and many requests may arrive at once.
+        let _permit = self.large_requests.lock().await;
+        let Ok(fetched) =
+            self.shard.replica_log().read_for_replica(request.key, request.first, RESPONSE_BYTES_MAX).await
+        else {
+            return;
+        };
+        let mut records = Vec::with_capacity(fetched.bytes);
+        fetched.slices.iter().for_each(|slice| records.extend_from_slice(slice));
+        let mut length = 0;
+        while let Some(header) = BatchHeader::peek(&records[length..])
+            && header.base_offset() < request.end
+            && let Some(bytes) = header.total_bytes()
+        {
+            length = records.len().min(length + bytes);
+        }
+        records.truncate(length);
+        if length > 0 {
+            self.peers.connect_to_peer(peer);
+            let response = RepairResponse { key: request.key, records: Bytes::from(records) };
+            let _ = self.peers.send_to(peer, RpcMessage::RepairResponse(response).encode());
+        }
+    }
+
+    /// Overwrites a corrupt range with the batches that a peer sent, and requests the next range.
+    pub(in crate::node) async fn handle_repair_response(
+        self: Rc<Self>,
+        peer: PeerCore,
+        response: RepairResponse,
+    ) {
+        let key = response.key;
+        let repaired = self.shard.scrubber().repair(key, &response.records).await;
+        if matches!(repaired, Ok(_) | Err(RepairError::Busy)) {
+            self.repairs.borrow_mut().record_progress(key);
+        }
+        match repaired {
+            Ok(None) => {
+                tracing::info!(
+                    topic = self.context.topic_name(key),
+                    partition = %key,
+                    broker = peer.0.0,
+                    "repaired corrupt records from another replica"
+                );
+                if let Some(next) = self.shard.scrubber().corrupt_ranges(key).first() {
+                    self.request_range(peer, key, next);
+                }
+            }
+            Ok(Some(rest)) => self.request_range(peer, key, &rest),
+            // Unflushed blocks cannot be patched, and an idle core may not take a checkpoint for hours.
+            Err(RepairError::Busy) => {
+                if let Err(error) = self.shard.files().flush_written().await {
+                    tracing::warn!(
+                        topic = self.context.topic_name(key),
+                        partition = %key,
+                        %error,
+                        "failed to flush segments before a repair"
+                    );
+                }
+            }
+            Err(error) => {
+                if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                    tracing::warn!(
+                        suppressed,
+                        topic = self.context.topic_name(key),
+                        partition = %key,
+                        broker = peer.0.0,
+                        "failed to repair corrupt records from another replica: {error}"
+                    );
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Rebuilds a replica that is corrupt beyond repair in place, or stale: it may have missed tombstones or
+//! transaction markers.
+//!
+//! 1. An in-sync peer reads its whole log from disk and reports that it is intact.
+//! 2. For a corrupt replica, one metadata change makes that peer the leader and removes the replica from the ISR.
+//!    A stale replica skips this step: it already lags behind that leader, and a new epoch would restart the rebuilds
+//!    of other followers.
+//! 3. The replica discards its log and catches up like a new replica.
+//!
+//! Without step 1, two replicas that are corrupt in different places could destroy the only copy of a record. The whole
+//! log is replaced because a mix of two compacted logs can hold a record without the tombstone or abort marker that
+//! cancels it. After a crash between the steps, the replica still has its log and starts again at step 1.
+
+use std::rc::Rc;
+
+use super::state::ReplicaRepair;
+use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
+use crate::controller::ReplicaRebuild;
+use crate::io::Runtime;
+use crate::metadata::MetadataRecord;
+use crate::node::catalog::Catalog;
+use crate::node::peers::queues::PeerCore;
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::quorum::change_log::ChangeCause;
+use crate::peer::ProtocolVersions;
+use crate::replica::{
+    Continuity, LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest, VerifyLogResponse,
+};
+use crate::shard::{FetchError, ReplicaOffsets};
+
+/// Why a replica is rebuilt.
+#[derive(Clone, Copy)]
+enum RebuildCause {
+    Corrupt(ReplicaRebuild),
+    Stale { leader_log_start: Offset },
+}
+
+impl<R: Runtime> ReplicaRepair<R> {
+    /// Prepares the log for a request's batches. The error is the response to the leader if they must not be appended.
+    pub(in crate::node) async fn prepare_append(
+        self: &Rc<Self>,
+        request: &ReplicatePartition,
+        ends: &ReplicaOffsets,
+    ) -> Result<(), ReplicateResult> {
+        let ReplicatePartition { key, epoch, .. } = *request;
+        let is_empty = ends.log_start == ends.log_end;
+        if is_empty {
+            self.shard.replica_log().note_empty_follower(key, epoch);
+        }
+        match Continuity::of(request, || self.shard.replica_log().is_copied_from(key, epoch)) {
+            Continuity::Append => Ok(()),
+            Continuity::RestartAt(base) => {
+                // Boxed because it is rare, and its state would be copied for every message.
+                if let Err(error) = Box::pin(self.shard.truncator().reset_log(key, base, epoch)).await {
+                    tracing::warn!(
+                        topic = self.context.topic_name(key),
+                        partition = %key,
+                        %error,
+                        "failed to restart a log at its leader's first batch; the leader will retry"
+                    );
+                    return Err(ReplicateResult::Refused);
+                }
+                self.shard.replica_log().note_empty_follower(key, epoch);
+                Ok(())
+            }
+            Continuity::Rebuild => {
+                if is_empty || self.ensure_leader_intact(request) {
+                    self.start_rebuild(
+                        key,
+                        epoch,
+                        RebuildCause::Stale { leader_log_start: request.log_start },
+                    );
+                }
+                Err(ReplicateResult::Refused)
+            }
+        }
+    }
+
+    /// Whether the leader has read its whole log and found it intact. If not, asks it to.
+    pub(in crate::node) fn ensure_leader_intact(&self, request: &ReplicatePartition) -> bool {
+        let ReplicatePartition { key, epoch, log_start, .. } = *request;
+        if self.repairs.borrow_mut().take_verification(key, epoch) {
+            return true;
+        }
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            tracing::info!(
+                suppressed,
+                topic = self.context.topic_name(key),
+                partition = %key,
+                "a lagging replica needs a rebuild; waiting until the leader has verified or repaired its log"
+            );
+        }
+        let catalog = self.context.catalog();
+        if let Some(state) = catalog.image().partition(key)
+            && let Some(leader) = state.leader.filter(|_| state.leader_epoch == epoch)
+        {
+            self.request_verification(
+                (leader, catalog.image().core_on(leader, state)),
+                key,
+                epoch,
+                log_start,
+            );
+        }
+        false
+    }
+
+    /// Asks the peers that could be the source of a rebuild to check their logs. A leader asks all of them, because it
+    /// also needs to know whether any replica has the range.
+    pub(super) fn find_rebuild_source(&self, key: PartitionKey, corrupt_offset: Offset, peers: &[PeerCore]) {
+        let catalog = self.context.catalog();
+        let Some(state) = catalog.image().partition(key) else {
+            return;
+        };
+        let epoch = state.leader_epoch;
+        for &peer in peers {
+            let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source: peer.0 };
+            if self.context.node.leads(state) || rebuild_record(&catalog, &rebuild).is_some() {
+                self.request_verification(peer, key, epoch, corrupt_offset);
+            }
+        }
+    }
+
+    fn request_verification(
+        &self,
+        peer: PeerCore,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        corrupt_offset: Offset,
+    ) {
+        let high_watermark = self.shard.replica_log().committed_end(key);
+        let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark };
+        self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
+    }
+
+    /// A lost message only delays the rebuild, because the request is repeated.
+    fn send_verification_message(&self, peer: PeerCore, message: &RpcMessage) {
+        self.peers.connect_to_peer(peer);
+        if self.peers.protocol_to(peer) >= ProtocolVersions::REPLICA_RECOVERY {
+            let _ = self.peers.send_to(peer, message.encode());
+        }
+    }
+
+    /// Checks the local replica for a peer that needs a rebuild.
+    pub(in crate::node) async fn handle_verify_log(
+        self: Rc<Self>,
+        peer: PeerCore,
+        request: VerifyLogRequest,
+    ) {
+        if !self.repairs.borrow_mut().begin_verification(request.key, peer.0) {
+            return;
+        }
+        self.peers.connect_to_peer(peer);
+        let condition = self.log_condition(&request).await;
+        self.repairs.borrow_mut().end_verification(request.key, peer.0);
+        if let Some(condition) = condition {
+            self.send_verification_message(
+                peer,
+                &RpcMessage::LogVerified(VerifyLogResponse { request, condition }),
+            );
+        }
+    }
+
+    /// `None` if the condition cannot be determined now.
+    async fn log_condition(&self, request: &VerifyLogRequest) -> Option<LogCondition> {
+        let VerifyLogRequest { key, epoch, corrupt_offset, high_watermark } = *request;
+        let is_in_sync = self.context.catalog().image().partition(key)?.isr.contains(&self.context.node.id);
+        let ends = self.shard.replica_log().replica_offsets(key)?;
+        if is_in_sync
+            && ends.durable >= high_watermark
+            && self.shard.scrubber().verify_log(key, epoch).await.ok()?
+        {
+            return Some(LogCondition::Intact);
+        }
+        let from = corrupt_offset.max(ends.log_start);
+        if from >= ends.durable {
+            return Some(LogCondition::LacksRange);
+        }
+        match self.shard.replica_log().read_for_replica(key, from, 0).await {
+            Ok(_) => Some(LogCondition::HasRange),
+            Err(FetchError::Quarantined(_)) => Some(LogCondition::LacksRange),
+            Err(_) => None,
+        }
+    }
+
+    /// If the peer is intact, a corrupt replica is rebuilt now, and a stale one on the leader's next
+    /// attempt to replicate.
+    pub(in crate::node) fn handle_log_verified(
+        self: &Rc<Self>,
+        source: NodeId,
+        response: &VerifyLogResponse,
+    ) {
+        let VerifyLogRequest { key, epoch, .. } = response.request;
+        let mut repairs = self.repairs.borrow_mut();
+        repairs.record_response(source, response);
+        if response.condition != LogCondition::Intact {
+            return;
+        }
+        if self.context.catalog().image().partition(key).is_some_and(|state| state.leader == Some(source)) {
+            repairs.record_leader_intact(key, epoch);
+        }
+        if repairs.has_stalled(key) {
+            drop(repairs);
+            let rebuild = ReplicaRebuild { key, epoch, corrupt: self.context.node.id, source };
+            self.start_rebuild(key, rebuild.next_epoch(), RebuildCause::Corrupt(rebuild));
+        }
+    }
+
+    /// Runs steps 2 and 3 in a task, so that other partitions keep replicating. The leader of `epoch`
+    /// supplies the new log.
+    fn start_rebuild(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch, cause: RebuildCause) {
+        if !self.repairs.borrow_mut().begin_discard(key, epoch) {
+            return;
+        }
+        let repair = self.clone();
+        self.context.runtime.spawn(async move {
+            if let Err(error) = repair.discard_replica(key, epoch, cause).await {
+                tracing::warn!(
+                    topic = repair.context.topic_name(key),
+                    partition = %key,
+                    error,
+                    "failed to start rebuilding a replica; retrying"
+                );
+            }
+            repair.repairs.borrow_mut().end_discard(key);
+        });
+    }
+
+    async fn discard_replica(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        epoch: LeaderEpoch,
+        cause: RebuildCause,
+    ) -> Result<(), String> {
+        let (start, reason) = match cause {
+            RebuildCause::Stale { leader_log_start } => {
+                (leader_log_start, "it may have missed tombstones or transaction markers")
+            }
+            RebuildCause::Corrupt(rebuild) => {
+                let has_left = self.metadata.change_metadata_confirmed(
+                    ChangeCause::Corrupt(rebuild.corrupt),
+                    move |catalog| {
+                        let record = rebuild_record(catalog, &rebuild);
+                        let leaves = record.is_some();
+                        (record.into_iter().collect(), leaves)
+                    },
+                );
+                if !has_left.await.map_err(|error| error.to_string())? {
+                    return Ok(());
+                }
+                (Offset::ZERO, "it is corrupt and could not be repaired in place")
+            }
+        };
+        self.shard.truncator().discard_log(key, start, epoch).await.map_err(|error| error.to_string())?;
+        tracing::warn!(
+            topic = self.context.topic_name(key),
+            partition = %key,
+            "rebuilding a replica from the leader: {reason}"
+        );
+        Ok(())
+    }
+}
+
+fn rebuild_record(catalog: &Catalog, rebuild: &ReplicaRebuild) -> Option<MetadataRecord> {
+    let min_insync_replicas = catalog.topic_by_id(rebuild.key.topic)?.settings.min_insync_replicas;
+    rebuild.record(catalog.image(), min_insync_replicas.into())
+}

@@ -1,0 +1,52 @@
+//! The state of replica repair.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use crate::base::{LeaderEpoch, PartitionKey};
+use crate::io::Runtime;
+use crate::node::context::CoreContext;
+use crate::node::peers::queues::PeerRpc;
+use crate::node::quorum::client::QuorumClient;
+use crate::node::sync::local_lock::LocalLock;
+use crate::replica::RepairTracker;
+use crate::shard::Shard;
+
+/// Repairs or rebuilds this core's corrupt and stale replicas, and serves such requests from other brokers.
+pub(in crate::node) struct ReplicaRepair<R: Runtime> {
+    pub(super) context: Rc<CoreContext<R>>,
+    pub(super) shard: Shard<R::Disk>,
+    pub(super) peers: Rc<PeerRpc<R>>,
+    pub(super) metadata: Rc<QuorumClient<R>>,
+    pub(super) large_requests: Rc<LocalLock>,
+    pub(super) repairs: RefCell<RepairTracker>,
+}
+
+impl<R: Runtime> ReplicaRepair<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
+        metadata: &Rc<QuorumClient<R>>,
+        large_requests: &Rc<LocalLock>,
+    ) -> Rc<Self> {
+        context.register(ReplicaRepair {
+            context: context.clone(),
+            shard: shard.clone(),
+            peers: peers.clone(),
+            metadata: metadata.clone(),
+            large_requests: large_requests.clone(),
+            repairs: RefCell::default(),
+        })
+    }
+
+    /// Whether a rebuild requires the replica to refuse replication requests of this epoch.
+    pub(in crate::node) fn refuses_replication(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.repairs.borrow().refuses_replication(key, epoch)
+    }
+
+    /// Whether a rebuild waits for the leader of this epoch to verify its log.
+    pub(in crate::node) fn awaits_leader(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.repairs.borrow().awaits_leader(key, epoch)
+    }
+}

@@ -1,0 +1,126 @@
+//! Appends produced batches on the leader, and passes their requests to the purgatory.
+
+use std::rc::Rc;
+
+use super::state::ReplicaManager;
+use crate::base::{CoreId, Instant, Now, PartitionKey, Verification};
+use crate::io::Runtime;
+use crate::log::producers::ProducerError;
+use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
+use crate::node::purgatory::produce::{AckError, AckErrors, Acks, ProduceAppends, ProduceCompletion};
+use crate::record::BatchHeader;
+use crate::shard::{AppendError, Appended};
+
+impl<R: Runtime> ReplicaManager<R> {
+    /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.
+    ///
+    /// # Errors
+    /// As [`Shard::append`](crate::shard::Shard::append).
+    pub(in crate::node) fn append_produced(
+        &self,
+        now: Now,
+        key: PartitionKey,
+        batch: &[u8],
+        verification: Option<Verification>,
+    ) -> Result<Appended, AppendError> {
+        let header = BatchHeader::peek(batch).filter(|header| header.attributes().is_transactional());
+        // Check again, because a transaction that was open at admission may have ended since.
+        let appended =
+            match (header.and_then(|header| self.shard.appender().verification(key, header)), verification) {
+                (None, _) => self.shard.append(now, key, batch),
+                (Some(_), Some(verification)) => {
+                    self.shard.appender().append_verified(now, key, batch, verification)
+                }
+                (Some(_), None) => {
+                    let producer = header.map_or(-1, BatchHeader::producer_id);
+                    Err(AppendError::Producer(ProducerError::Unverified { producer }))
+                }
+            };
+        appended.map_err(|error| self.client_append_error(key, error))
+    }
+
+    /// Completes a produce request once its appends satisfy its `acks` setting.
+    pub(in crate::node) fn acknowledge(
+        &self,
+        appends: &ProduceAppends,
+        appended_at: Instant,
+        completion: ProduceCompletion<R>,
+    ) {
+        if self.purgatory.complete_or_delay(appends, appended_at, completion) {
+            self.fail_if_under_min_isr(appends);
+        }
+    }
+
+    /// Fails the partitions that are below `min.insync.replicas`. The ISR may have shrunk after the append but before
+    /// the request entered the purgatory, and that event is not repeated.
+    fn fail_if_under_min_isr(&self, appends: &ProduceAppends) {
+        if self.has_followers() {
+            let keys = appends.appended().iter().map(|appended| appended.key);
+            keys.filter(|key| self.is_under_min_isr(*key))
+                .for_each(|key| self.purgatory.fail_delayed_produces(key, AckError::NotEnoughReplicas));
+        }
+    }
+
+    /// Appends a batch from another core. Under backpressure it is queued, and so are all later batches from that core,
+    /// to keep their order.
+    pub(in crate::node) fn handle_cross_core_append(&self, from: CoreId, append: CrossCoreAppend) {
+        let blocked = &self.blocked_appends[usize::from(from.0)];
+        let is_blocked = !blocked.queue.borrow().is_empty();
+        if is_blocked || self.append_from_core(from, &append).is_err() {
+            blocked.queue.borrow_mut().push_back(append);
+            blocked.added.notify();
+        }
+    }
+
+    fn append_from_core(&self, from: CoreId, append: &CrossCoreAppend) -> Result<(), AppendError> {
+        let now = self.context.now();
+        match self.append_produced(now, append.key, &append.batch, append.verification) {
+            Ok(appended) => {
+                let mut bytes = append.batch.len();
+                // Followers may be down for hours. Release the sender's budget now, so that writes to other partitions
+                // of this core do not wait for them.
+                if append.acks != Acks::Leader && self.has_followers() {
+                    self.context.mailbox.send(from, CoreMessage::Credit(std::mem::take(&mut bytes)));
+                }
+                let then = ProduceCompletion::CrossCore {
+                    to: from,
+                    op: append.op,
+                    part: append.part,
+                    bytes,
+                    appended,
+                };
+                let mut taken = ProduceAppends::new(append.acks);
+                // The sending core tracks the position of the result in its response.
+                taken.add(append.key, &appended, 0);
+                self.acknowledge(&taken, now.mono, then);
+                Ok(())
+            }
+            Err(AppendError::Backpressure) => Err(AppendError::Backpressure),
+            Err(error) => {
+                let bytes = append.batch.len();
+                let (op, part, result, lacks) = (append.op, append.part, Err(error), AckErrors::new());
+                let message = CoreMessage::Appended { op, part, bytes, result, lacks };
+                self.context.mailbox.send(from, message);
+                Ok(())
+            }
+        }
+    }
+
+    /// Retries, in order, the appends from another core that were blocked because the journal was full.
+    pub(in crate::node) async fn retry_blocked_appends(self: Rc<Self>, from: CoreId) {
+        let blocked = &self.blocked_appends[usize::from(from.0)];
+        loop {
+            let wait = blocked.added.wait();
+            let Some(append) = blocked.queue.borrow_mut().pop_front() else {
+                wait.await;
+                continue;
+            };
+            // A blocked append returns to the front of the queue, so that no later append overtakes it.
+            if self.append_from_core(from, &append).is_err() {
+                blocked.queue.borrow_mut().push_front(append);
+                self.context.counters.produce_waits.add(1);
+                self.shard.wait_for_capacity().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Synchronization primitives for the tasks of one core.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `local_lock` | mutual exclusion between the tasks of one core |
+//! | `offload` | concurrency limits for work on worker threads |
+//! | `queue` | first-in, first-out order for waiting tasks |
+
+pub(crate) mod local_lock;
+pub(crate) mod offload;
+pub(crate) mod queue;

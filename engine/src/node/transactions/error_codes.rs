@@ -1,0 +1,40 @@
+//! Shared by the transaction APIs: maps transaction coordinator errors to Kafka error codes.
+
+use wire::ErrorCode;
+
+use super::run::TxnCoordinatorError;
+use crate::node::errors;
+use crate::txn::TransactionError;
+
+/// Returns the error code for a failed transaction operation.
+pub(crate) fn from_failure(failure: &TxnCoordinatorError) -> ErrorCode {
+    match failure {
+        TxnCoordinatorError::Transaction(error) => from_transaction_error(*error),
+        TxnCoordinatorError::NotReady(unready) => errors::from_unavailable(*unready),
+        TxnCoordinatorError::Control(error) => errors::from_control_error(error).0,
+    }
+}
+
+/// Returns the error code for a request that the transaction coordinator rejected.
+pub(crate) fn from_transaction_error(error: TransactionError) -> ErrorCode {
+    match error {
+        TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
+        TransactionError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
+        TransactionError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
+        TransactionError::ProducerFenced => ErrorCode::ProducerFenced,
+        TransactionError::ConcurrentTransactions => ErrorCode::ConcurrentTransactions,
+        TransactionError::InvalidTxnState => ErrorCode::InvalidTxnState,
+        TransactionError::TransactionAbortable => ErrorCode::TransactionAbortable,
+        TransactionError::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
+        TransactionError::NotCoordinator => ErrorCode::NotCoordinator,
+        TransactionError::UnknownServerError | TransactionError::NeedsProducerId => {
+            ErrorCode::UnknownServerError
+        }
+    }
+}
+
+/// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH if `version` is older than `since`, the API version that
+/// introduced PRODUCER_FENCED.
+pub(crate) fn downgrade_fenced(code: ErrorCode, version: i16, since: i16) -> ErrorCode {
+    if code == ErrorCode::ProducerFenced && version < since { ErrorCode::InvalidProducerEpoch } else { code }
+}
