@@ -169,6 +169,13 @@ impl Brokers {
         Some(cores[usize::from(state.core.0) % cores.len()].shard.clone())
     }
 
+    /// The metadata on the core that has a broker's replica. It can lag behind core 0's.
+    pub(super) fn replica_image(&self, broker: usize, state: &PartitionState) -> Option<Image> {
+        let nodes = self.nodes.borrow();
+        let cores = &nodes[broker].as_ref()?.cores;
+        Some(cores[usize::from(state.core.0) % cores.len()].catalog().image().clone())
+    }
+
     /// How far a broker's replica is.
     pub(super) fn ends(
         &self,

@@ -12,7 +12,7 @@ pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> Finding {
     if !state.isr.iter().chain(&state.leader).all(|node| state.replicas.contains(node)) {
         return Err(partition.told(&format!("who has it no more leads it or is in sync: {state:?}")));
     }
-    let unclean_epoch = |broker| Some(brokers.image(broker)?.partition(key)?.unclean_epoch);
+    let unclean_epoch = |broker| Some(brokers.replica_image(broker, &state)?.partition(key)?.unclean_epoch);
     if state.unclean_epoch.is_some() && !partition.may_lose {
         return Err(partition.told("a replica led that was not in sync, and nobody has allowed that"));
     }
