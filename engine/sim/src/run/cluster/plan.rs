@@ -34,6 +34,9 @@ const SHORT_SEGMENT_MS: u64 = 300;
 /// Time for the elections of [`Act::Diverge`], before another act can restore its link.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(1);
 
+/// [`Act::Diverge`] needs a full ISR, which is rare once other faults have begun. So this many come first.
+const OPENING_DIVERGENCES: usize = 3;
+
 const FLAKY_NETWORK: NetFaults = NetFaults {
     refused_ppm: 50_000,
     unheard_ppm: 50_000,
@@ -277,6 +280,10 @@ impl Plan {
             Op { after: Duration::from_micros(random.within(0..ms * 1_000)), act }
         });
         let mut ops: Vec<Op<Act>> = ops.collect();
+        if self.has(Feature::Divergence) {
+            let diverge = |_| Op { after: DIVERGENCE_TIME, act: Act::Diverge { draw: random.bits() } };
+            ops.splice(..0, (0..OPENING_DIVERGENCES).map(diverge));
+        }
         for at in 1..ops.len() {
             if matches!(ops[at - 1].act, Act::Diverge { .. }) {
                 ops[at].after += DIVERGENCE_TIME;
