@@ -11,6 +11,8 @@ impl<D: Disk> Shard<D> {
     /// Panics if an invariant is violated.
     pub fn check(&self, turn: usize) {
         self.check_components();
+        // This scans every partition that is being loaded, so `tick` does not run it.
+        self.inner.reader.check();
         let table = self.inner.table.borrow();
         if let Some(Some(partition)) = table.slots().get(turn % table.slots().len().max(1)) {
             self.inner.table.check_partition(partition);
@@ -19,7 +21,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Checks the shard-wide invariants, without scanning the partitions.
+    /// Checks the shard-wide invariants whose cost is independent of the number of partitions.
     pub(super) fn check_components(&self) {
         self.inner.clock.check();
         self.inner.health.check();
@@ -30,7 +32,6 @@ impl<D: Disk> Shard<D> {
         self.inner.recycler.check();
         self.inner.files.check();
         self.inner.segment_reader.check();
-        self.inner.reader.check();
         self.inner.committer.check();
         self.inner.appender.check();
         self.inner.checkpointer.check();

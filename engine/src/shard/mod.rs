@@ -65,6 +65,7 @@
 //! | `fetched` | Results and errors of partition reads |
 //! | `invariants` | Invariants of a shard that hold at every await point |
 //! | `open` | Opens a recovered shard and advances its clock |
+//! | `quiesce_error` | The error returned when quiescing a partition or journaling its state fails |
 //! | `replicated_batch` | Validates the offsets of batches from a leader, and fills the gaps that compaction left between them |
 //! | `settings` | The inputs for building a shard: its settings and its checkpointed state |
 //! | `stats` | Collects the counters and gauges of all components |
@@ -92,6 +93,7 @@ mod invariants;
 mod journal;
 mod open;
 mod quiesce;
+mod quiesce_error;
 mod reader;
 mod recovery;
 mod recycler;
@@ -134,7 +136,7 @@ pub use host::state::PartitionHost;
 pub use journal::frame_times::{FRAMES_KEPT, FrameTimes};
 pub use journal::state::Journal;
 pub use journal::ticket::{Offline, Ticket};
-pub use quiesce::pause::QuiesceError;
+pub use quiesce_error::QuiesceError;
 pub use reader::history::ProducerView;
 pub use reader::load::LogLoader;
 pub use reader::peek::{PeekPosition, PeekResult};

@@ -303,17 +303,10 @@ impl<D: Disk> Appender<D> {
                 self.env.stats().duplicates += 1;
                 // The original may still be in flight, at the latest in the open frame.
                 let ticket = Ticket(if open_is_empty { sequence - 1 } else { sequence });
-                let first_time = Some(append_time);
+                let original_timestamp = Some(append_time);
                 let end = last_offset.plus(1);
                 return Ok((
-                    Appended {
-                        base_offset,
-                        end,
-                        log_start,
-                        original_timestamp: first_time,
-                        ticket,
-                        leader_epoch,
-                    },
+                    Appended { base_offset, end, log_start, original_timestamp, ticket, leader_epoch },
                     false,
                 ));
             }

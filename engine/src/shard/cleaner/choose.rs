@@ -54,7 +54,7 @@ impl<D: Disk> Cleaner<D> {
         }
         let now = self.clock.now().mono;
         let mut throttle = Throttle::new(now, self.settings.get().io_bytes_per_second);
-        let mut first_times = FirstTimestamps::default();
+        let mut first_timestamps = FirstTimestamps::default();
         let mut idle_since: Option<Instant> = None;
         let mut has_pending_writes = false;
         loop {
@@ -76,7 +76,7 @@ impl<D: Disk> Cleaner<D> {
                 continue;
             }
             let found;
-            (found, has_pending_writes) = self.find_dirtiest_log(&mut first_times, now).await;
+            (found, has_pending_writes) = self.find_dirtiest_log(&mut first_timestamps, now).await;
             match found {
                 Some(target) => self.compact(&target, &mut throttle).await,
                 None => {
@@ -131,7 +131,7 @@ impl<D: Disk> Cleaner<D> {
     /// cleanable.
     async fn find_dirtiest_log(
         &self,
-        first_times: &mut FirstTimestamps,
+        first_timestamps: &mut FirstTimestamps,
         now: Now,
     ) -> (Option<CompactionTarget>, bool) {
         let slots = self.table.borrow().slots().len() as u32;
@@ -139,7 +139,7 @@ impl<D: Disk> Cleaner<D> {
         let (mut best, mut best_ppm): (Option<CompactionTarget>, u32) = (None, 0);
         let (mut dirty_max, mut uncleanable) = (0, 0);
         let mut has_pending_writes = false;
-        first_times.retain(|(key, _), _| self.table.borrow().slot(*key).is_some());
+        first_timestamps.retain(|(key, _), _| self.table.borrow().slot(*key).is_some());
         for slot in 0..slots {
             let found = {
                 let mut table = self.table.borrow_mut();
@@ -162,7 +162,7 @@ impl<D: Disk> Cleaner<D> {
             dirty_max = dirty_max.max(part.dirty_ppm());
             let first = match limits.lag_max_ms {
                 u64::MAX => None,
-                _ => self.earliest_dirty_timestamp(key, &part, first_times).await,
+                _ => self.earliest_dirty_timestamp(key, &part, first_timestamps).await,
             };
             if is_due(&part, &limits, first, trusted_time) && (best.is_none() || part.dirty_ppm() > best_ppm)
             {

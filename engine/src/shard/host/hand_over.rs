@@ -11,7 +11,7 @@ use crate::io::{Disk, FileName};
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::{Partition, QuiesceState};
 use crate::partition::stored::PartitionState;
-use crate::shard::quiesce::pause::QuiesceError;
+use crate::shard::quiesce_error::QuiesceError;
 
 /// A token for a partition that stays quiesced until its move is completed or aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +65,7 @@ impl<D: Disk> PartitionHost<D> {
         hosted: HostedPartition,
         handover: PartitionHandover,
     ) -> Result<QuiescedPartition, QuiesceError> {
-        let PartitionHandover { state, appended_totals: taken } = handover;
+        let PartitionHandover { state, appended_totals } = handover;
         let slot = {
             let mut table = self.table.borrow_mut();
             if self.env.settings().read_only || table.slot(state.key).is_some() {
@@ -74,7 +74,7 @@ impl<D: Disk> PartitionHost<D> {
             table.clear_moved(state.key);
             self.env.retain_topic_name(&hosted);
             let partition = Partition {
-                appended_totals: taken,
+                appended_totals,
                 quiesce: QuiesceState::Quiesced { since: self.clock.now().mono, move_cancelled: false },
                 writing: true,
                 maintenance_locked: true,
@@ -113,8 +113,8 @@ impl<D: Disk> PartitionHost<D> {
             let state = {
                 let mut table = self.table.borrow_mut();
                 let Some(partition) = table.partition(quiesced.0) else { break };
-                if let QuiesceState::Quiesced { move_cancelled: stays, .. } = &mut partition.quiesce {
-                    *stays = true;
+                if let QuiesceState::Quiesced { move_cancelled, .. } = &mut partition.quiesce {
+                    *move_cancelled = true;
                 }
                 PartitionState { generation: partition.generation + 2, ..partition.to_state() }
             };

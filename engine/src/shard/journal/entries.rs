@@ -1,4 +1,6 @@
 //! Journals partition states and log start offsets.
+//!
+//! A state entry uses the same encoding as a partition in a checkpoint.
 
 use super::state::{FRAME_BYTES_TARGET, Journal, JournalState};
 use super::ticket::Ticket;
@@ -8,12 +10,12 @@ use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::encode_state;
-use crate::shard::quiesce::pause::QuiesceError;
+use crate::shard::quiesce_error::QuiesceError;
 use crate::shard::table::state::Partitions;
 
 impl<D: Disk> Journal<D> {
     /// Adds a partition's full state to the open frame, waiting under backpressure as long as `is_current` holds.
-    /// `apply` updates the in-memory state atomically with that. `state` must have a new generation.
+    /// `apply` updates the in-memory state atomically with that. `stored` must have a new generation.
     pub(in crate::shard) async fn push_state(
         &self,
         slot: u32,

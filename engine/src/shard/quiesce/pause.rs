@@ -12,27 +12,11 @@
 
 use super::state::Quiescer;
 use crate::base::PartitionKey;
-use crate::io::{Disk, DiskError};
+use crate::io::Disk;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
 use crate::partition::hosted::QuiesceState;
 use crate::shard::cleaner::swap::swap_file;
-
-/// Why a partition could not be quiesced or its state could not be journaled. The partition is unchanged.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum QuiesceError {
-    /// The shard does not host the partition.
-    #[error("the partition is not on this core")]
-    UnknownPartition,
-    /// The journal or the segments cannot be written, the partition is quarantined, or the shard is shutting down.
-    #[error("the partition is offline")]
-    Offline,
-    /// The partition's leader epoch changed, or the partition was removed, during the operation.
-    #[error("the partition's leader changed during the operation")]
-    Superseded,
-    /// The disk failed.
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-}
+use crate::shard::quiesce_error::QuiesceError;
 
 impl<D: Disk> Quiescer<D> {
     /// Quiesces a partition and returns its slot. The caller must later call [`Quiescer::end_quiesce`].

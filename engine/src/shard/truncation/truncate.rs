@@ -25,7 +25,7 @@ use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::cleaner::swap::CHECKPOINTS;
 use crate::shard::fetched::FetchError;
-use crate::shard::quiesce::pause::QuiesceError;
+use crate::shard::quiesce_error::QuiesceError;
 use crate::shard::segment_reader::source::SegmentSource;
 use crate::shard::table::state::Partitions;
 
