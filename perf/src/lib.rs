@@ -1,5 +1,5 @@
 //! Benchmarking for Kafka-compatible brokers: load generation, reports and comparisons.
-//! `docs/benchmark.md` describes the method.
+//! `docs/reference/benchmark-method.md` describes the method.
 //!
 //! | Module | Purpose |
 //! |---|---|

@@ -10,7 +10,7 @@
 //!
 //! One CPU is left out because others need it: the kernel's threads that write and flush for us, whatever else
 //! serves this process, and clients on the same machine. On two CPUs shared with a load generator one executor
-//! does more than two, at half the CPU time a byte and less (`engine/docs/architecture.md`).
+//! does more than two, at half the CPU time a byte and less (`docs/internals/architecture.md`).
 
 use std::num::NonZero;
 

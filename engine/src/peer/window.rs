@@ -29,6 +29,7 @@ pub const PART_BYTES_MAX: usize = 256 * 1024;
 const COUNT_MAX: usize = 4096;
 
 /// Consumed parts are acknowledged once they reach the byte or count limit divided by this number.
+/// Acknowledgements only reopen the window, and one per message would double the sends per replicated record.
 const ACK_THRESHOLD_DIVISOR: usize = 16;
 
 /// Consumed parts are also acknowledged after this interval. A busy sender does not probe, and it treats a silent

@@ -195,7 +195,7 @@ fn next_transaction_waits_for_all_markers() {
 }
 
 #[test]
-fn each_end_gives_a_newer_client_another_epoch_and_a_repeated_question_the_same_answer() {
+fn end_txn_bumps_the_epoch_of_a_newer_client_and_retries_are_idempotent() {
     let mut harness = Harness::new();
     let first = harness.init(None).unwrap();
     harness.add(first, 0, true).unwrap();
@@ -213,7 +213,7 @@ fn each_end_gives_a_newer_client_another_epoch_and_a_repeated_question_the_same_
 }
 
 #[test]
-fn who_begins_aborts_what_is_open_and_fences_who_had_it() {
+fn init_aborts_the_open_transaction_and_fences_the_old_producer() {
     let mut harness = Harness::new();
     let old = harness.init(None).unwrap();
     harness.add(old, 0, false).unwrap();
@@ -355,7 +355,7 @@ fn transactions_stored_with_an_overflowed_epoch_still_end() {
 
 /// An isolated broker cannot know what a newer coordinator has decided.
 #[test]
-fn who_can_write_nothing_down_neither_refuses_nor_confirms() {
+fn a_coordinator_that_cannot_append_neither_rejects_nor_confirms() {
     let mut harness = Harness::new();
     let producer = harness.init(None).expect("the id is unused");
     assert_eq!(harness.add(producer, 0, false), Ok(producer));
@@ -432,7 +432,7 @@ fn durable(coordinator: &TxnCoordinator) -> Vec<(String, Transaction)> {
 /// that replay restores the state, epochs never decrease, decisions never change and every decided transaction
 /// completes.
 #[test]
-fn whatever_happens_a_transaction_ends_once_and_as_it_was_decided() {
+fn a_transaction_always_ends_once_with_the_decided_outcome() {
     for seed in 0..400 {
         let mut rng = TestRng(seed);
         let mut harness = Harness::new();

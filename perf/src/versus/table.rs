@@ -1,4 +1,4 @@
-//! What is printed, and the table that the README shows.
+//! Formats the results for the terminal and as a table.
 
 use super::document::{Document, ResultDocument, RowDocument, Side, SlotTime};
 use crate::compare::compared::Says;

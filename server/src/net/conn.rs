@@ -32,10 +32,10 @@ enum Sent {
     Enough,
 }
 
-/// What a connection sends before others on its core have a turn, in bytes: an answer may hold fifty times as much.
+/// Bytes that a connection sends before yielding to other tasks. A response can be fifty times as large.
 const SENT_AT_ONCE_MAX: usize = 2 * 1024 * 1024;
 
-/// The same while the core commits, which waits for it several times over. Readers alone would lose a third of their speed by that.
+/// The lower limit while the core is committing. Applying it always would cost consumers a third of their throughput.
 const SENT_BESIDE_COMMITS_MAX: usize = 256 * 1024;
 
 fn sent_at_once_max() -> usize {

@@ -21,7 +21,7 @@ use super::Net;
 use super::conn::Conn;
 use crate::runtime::{CloseReason, RECEIVE_BYTES_SMALL, clock, hint};
 
-/// How often the connections are looked at.
+/// How often connections are checked for timeouts. A scan costs less than a timer per connection.
 const SWEEP_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a slow frame or a stalled send is borne while memory is short: a frame for a second more for each of

@@ -1,8 +1,8 @@
-//! The structure test: the house plan as rules that fail the build. Every rule is shown a planted
-//! violation first, so that a rule that cannot fail does not pass for one that holds.
+//! Structural rules for the repository. Each rule is also tested against a planted violation, to show that it can fail.
 
 mod circles;
 mod layers;
+mod links;
 mod permits;
 mod rules;
 mod semantics;
@@ -52,8 +52,9 @@ fn the_repository_is_tidy() {
     let sources = source::read_all(root);
     let rust = sources.iter().filter(|s| s.is_rust()).count();
     assert!(rust > 20, "only {rust} Rust files found: the walk is broken");
-    assert!(sources.iter().any(|s| s.path == semantics::PAGE), "the page of semantics is there");
-    let found = check(&sources);
+    assert!(sources.iter().any(|s| s.path == semantics::PAGE), "the guarantees page is missing");
+    let mut found = check(&sources);
+    found.extend(links::check(&sources, |path| root.join(path).exists()));
     assert!(found.is_empty(), "{} violations:\n{}", found.len(), found.join("\n"));
 }
 
@@ -247,6 +248,8 @@ fn a_semantics_page_that_names_no_test_or_one_that_is_gone_is_refused() {
         let found = page(held_by);
         assert!(found.iter().any(|f| f.contains(because)), "{held_by:?} gave {found:?}");
     }
+    let unnumbered = Source::new(semantics::PAGE, "| Failover | something | `server/tests/b.rs` |\n");
+    assert!(semantics::check(&[unnumbered]).iter().any(|f| f.contains("no file")));
     let short = Source::new(semantics::PAGE, "| 1 | something | not yet: why |\n| 3 | x | not yet: why |\n");
     let found = semantics::check(&[short]);
     assert!(found.iter().any(|f| f.contains("2 is due")) && found.iter().any(|f| f.contains("ends before")));
@@ -257,4 +260,32 @@ fn a_handler_that_finds_a_topic_without_a_permit_is_refused() {
     let path = "engine/src/node/requests/new.rs";
     refused(path, "//! New.\nfn serve() { catalog.topic(name); }\n", "asks no permit");
     allowed(path, "//! New.\nfn serve() { call.permit().topic(Read, name)?; catalog.topic(name); }\n");
+}
+
+#[test]
+fn a_broken_markdown_link_is_refused() {
+    let page = |text: &str| {
+        let readme = Source::new("README.md", "## Run `ringlog`, twice\n```sh\n# comment\n```\n");
+        links::check(&[readme, Source::new("docs/a.md", text)], |path| path == "docs/chart.png")
+    };
+    for (text, because) in [
+        ("[a](README.md)", "no such file"),
+        ("[a](a.md) and [`b`](b.md)", "no such file"),
+        ("![a](other.png)", "no such file"),
+        ("[a](../../README.md)", "outside the repository"),
+        ("[a](../README.md#comment)", "no such heading"),
+        ("[a](#title)", "no such heading"),
+    ] {
+        let found = page(text);
+        assert!(found.iter().any(|f| f.contains(because)), "{text:?} gave {found:?}");
+    }
+    for text in [
+        "[a](../README.md#run-ringlog-twice)",
+        "# Title\n[a](#title)",
+        "![a](./chart.png \"A chart\")",
+        "[a](https://example.com/b.md)",
+        "`[a](b.md)`\n```\n[a](b.md)\n```",
+    ] {
+        assert_eq!(page(text), Vec::<String>::new(), "{text:?}");
+    }
 }

@@ -1,5 +1,5 @@
-//! What the simulator found in the engine (`engine/docs/testing.md`), told again as short scripts that
-//! stay when its seeds mean something else.
+//! Regression tests for storage bugs that the simulator found. They are scripted, because the meaning of a seed
+//! changes with the code. See `docs/internals/testing.md`.
 
 use std::time::Duration;
 

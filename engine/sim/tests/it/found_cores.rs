@@ -1,5 +1,4 @@
-//! What rough weather found in the engine of machines with several cores (`engine/docs/testing.md`), told again as
-//! short scripts.
+//! Regression tests for bugs that the simulator found on machines with several cores and faulty disks.
 
 use engine::base::{CoreId, Offset, PartitionKey};
 use engine::config::TopicSettings;

@@ -1,4 +1,4 @@
-//! What is worked out from a file while a block of it cannot be read, and counts on when it can (`engine/docs/testing.md`).
+//! Regression tests for state that is derived while a block is unreadable and still used once it is readable again.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! What the simulator found of starts that cannot read the newer checkpoint of a core, or a frame of its journal
-//! (`engine/docs/testing.md`), told again as short scripts.
+//! Regression tests for recovery when a core's newer checkpoint or a journal frame is unreadable.
 
 use std::time::Duration;
 

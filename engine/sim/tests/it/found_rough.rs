@@ -1,5 +1,4 @@
-//! What rough weather found in the engine (`engine/docs/testing.md`), told again as short scripts: disks that
-//! damage, and starts that are cut short on them.
+//! Regression tests for bugs that the simulator found with disk corruption and interrupted recovery.
 
 use std::cell::Cell;
 use std::rc::Rc;

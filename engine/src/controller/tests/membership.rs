@@ -176,7 +176,7 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
 }
 
 #[test]
-fn a_topic_grows_only_while_all_its_replicas_find_a_broker() {
+fn adding_partitions_needs_a_live_broker_for_each_replica() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     let wanted = [NewPartitions { name: "t".into(), partitions: 4, assignments: None }];
     cluster.fence(&registration(3, 1), &[1, 2]);

@@ -30,7 +30,7 @@ fn placed(cluster: &mut Cluster, name: &str, partitions: i32, replication_factor
 }
 
 #[test]
-fn replicas_lie_in_different_racks_and_every_broker_leads_its_share() {
+fn replicas_span_racks_and_leaders_are_balanced() {
     let racks = ["a", "a", "a", "b", "b", "c"];
     let mut cluster = with_racks(&racks);
     let all = placed(&mut cluster, "t", 60, 3);
@@ -63,7 +63,7 @@ fn an_internal_topic_gets_its_replicas_in_other_racks_first() {
 }
 
 #[test]
-fn a_cordoned_broker_gets_only_what_is_given_to_it_by_name() {
+fn a_cordoned_broker_gets_only_explicitly_assigned_replicas() {
     let mut cluster = with_racks(&["a", "b", "c"]);
     cordon(&mut cluster, 3);
     let all = placed(&mut cluster, "t", 10, 2);

@@ -74,7 +74,7 @@ fn a_requested_unclean_election_makes_a_survivor_the_only_isr_member() {
 }
 
 #[test]
-fn the_replica_leads_whose_log_goes_furthest() {
+fn the_replica_with_the_longest_log_is_elected() {
     for (log_ends, leader) in [
         (&[(2, reach(1, 90)), (3, reach(1, 91))][..], 3),
         // A later epoch outranks a higher log end offset.
@@ -90,7 +90,7 @@ fn the_replica_leads_whose_log_goes_furthest() {
 }
 
 #[test]
-fn nobody_leads_who_is_fenced_out_of_reach_or_to_give_the_partition_up() {
+fn fenced_unreachable_and_departing_replicas_are_not_elected() {
     let (mut cluster, key) = Cluster::leaderless();
     cluster.fence(&registration(2, 2), &[3]);
     let none_left = |cluster: &mut Cluster, reachable: &[i32]| {

@@ -24,7 +24,7 @@ fn quotas(set: &[(Option<Quoted>, Option<Quoted>, f64)]) -> Quotas {
 }
 
 #[test]
-fn who_takes_too_much_rests_until_it_is_even() {
+fn an_over_quota_client_is_throttled_until_it_is_within_quota() {
     let meters = Meters::default();
     let limits = meters.limits(&quotas(&[(name("alice"), None, 1000.0)]), "alice", "any");
     let take = |ms, amount| limits.take(Quota::Produce, at(ms), amount).as_millis();

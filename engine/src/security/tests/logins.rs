@@ -52,7 +52,7 @@ fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<Do
 }
 
 #[test]
-fn every_mechanism_says_who_it_is() {
+fn every_mechanism_authenticates_its_principal() {
     for mechanism in [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)] {
         let done = log_in(&mut Login::default(), mechanism, &password("alice", "secret", false)).unwrap();
         assert_eq!((done.user.as_str(), done.by_token), ("alice", false));

@@ -34,6 +34,8 @@ const READ_ATTEMPTS_MAX: u32 = 5;
 
 /// Batches smaller than this are not combined into extents. On average one block of each batch goes to the journal
 /// anyway, so they would save too little.
+/// Combining larger ones cuts write amplification from 2 to about 1.5. It costs about a fifth more p99 latency on
+/// new segments, and one block write per batch during recovery.
 const BATCH_BYTES_MIN: usize = 3 * BLOCK;
 
 impl<D: Disk> Partition<D> {

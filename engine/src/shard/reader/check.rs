@@ -14,6 +14,7 @@ use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::source::SegmentSource;
 
 /// Bytes verified between yields, about one scheduling turn of work. A larger batch is verified in one step.
+/// A commit needs the core about eight times, and would otherwise wait for a whole fetch response each time.
 const STEP_BYTES: usize = 128 * 1024;
 
 impl<D: Disk> LogReader<D> {

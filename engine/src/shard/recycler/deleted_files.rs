@@ -6,6 +6,7 @@ use crate::base::{CoreId, Instant, Offset};
 use crate::io::FileName;
 
 /// The minimum number of bytes reclaimed per step. Files up to this size are removed immediately.
+/// Steps of 16 MiB raise the producers' p99 latency by half.
 pub(super) const RECLAIM_STEP_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Each step reclaims at least the backlog divided by this, so that reclamation keeps up with any deletion rate.

@@ -47,19 +47,19 @@ use ops::Op;
 use timers::Timers;
 use uring::{Done, Uring, WhoFor};
 
-/// Tasks run for so long before the ring is looked at. A durable commit needs several looks one after the other (its write goes
-/// out, its write returns, its flush goes out, its flush returns), so a short time pays (`engine/docs/architecture.md`).
+/// How long tasks run between polls of the ring. It is short because a durable commit needs several polls in
+/// sequence: to submit and complete its write, and then its flush.
 pub(crate) const TURN: Duration = Duration::from_micros(30);
 
-/// The first turn of a core that has slept, unless the disk has something to do for it. What woke it passes through half a dozen tasks
-/// whose memory is in no cache any more, and a look in between only makes that longer.
+/// The first time slice after a sleep, unless disk I/O is pending. The event that woke the core passes through
+/// several tasks with cold CPU caches, and a poll between them would only delay the response.
 const FIRST_TURN: Duration = Duration::from_micros(150);
 
-/// While glommio does something for a core it has its turn at least so often: it can go to sleep with tasks that could run.
+/// While glommio has work for this core, it gets control at least this often, because it can sleep with runnable tasks.
 const GUEST_WAITS_MAX: Duration = Duration::from_millis(2);
 
-/// A core that slept for less than this last looks for so long before it sleeps again: going to sleep and waking costs as much.
-/// Who waits for a disk never does it.
+/// A core whose last sleep was shorter than this polls for this long before sleeping again, because sleeping and
+/// waking cost as much. A core that is waiting for the disk never spins.
 const NAP: Duration = Duration::from_micros(20);
 
 thread_local! {

@@ -1,5 +1,4 @@
-//! What clients of Kafka rely on without asking: the items of `engine/docs/semantics.md` that no other
-//! file tests, through the wire.
+//! Protocol-level tests for the items of `docs/internals/guarantees.md` that no other file covers.
 
 mod fetching;
 mod groups;

@@ -41,7 +41,7 @@ impl Trouble {
             2..5 => Trouble::Hide { blocks: random.within(1..6) as usize, draw: random.bits() },
             5..7 => Trouble::Rot { harm: Harm::ALL[random.index(Harm::ALL.len())], draw: random.bits() },
             // What the engine cannot tell is left out: another partition's batch with the same offsets, and in a compacted log a
-            // higher offset (`engine/docs/data_on_disk.md`).
+            // higher offset (`docs/internals/storage.md`).
             7 if random.coin() => {
                 let partition = (COMPACTED + 1 + random.index(PARTITIONS - 1)) % PARTITIONS;
                 let harm = [Harm::Bit, Harm::Zeros, Harm::Unreadable][random.index(3)];

@@ -1,6 +1,6 @@
 //! Fuzz targets of everything that the engine reads from disks and from producers' batches. Each runs for
 //! a bounded number of inputs under `cargo test`, and as long as wanted, guided by coverage, under
-//! `cargo bolero test` (see the README).
+//! `cargo bolero test` (see `docs/internals/testing.md`).
 //!
 //! An input picks sound bytes, spoils them and chooses whether their checksum is mended, so that what
 //! lies behind it is reached too; or it is bytes out of nowhere. Nothing may panic, loop or balloon.
