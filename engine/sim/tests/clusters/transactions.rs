@@ -63,6 +63,41 @@ fn a_truncated_marker_is_not_reported_as_written() {
 }
 
 #[test]
+fn a_marker_is_not_appended_after_a_long_stall() {
+    let cluster = Cluster::start(1);
+    let cores = |machine: usize| &cluster.nodes[machine].as_ref().expect("the broker is running").cores;
+    let controller =
+        (0..BROKERS).find(|machine| cores(*machine)[0].metadata.leads_quorum()).expect("a controller");
+    let (leader, follower) = ((controller + 1) % BROKERS, (controller + 2) % BROKERS);
+    let names = ["a", "b", "c", "d"];
+    for name in names {
+        create(&cluster, name, &[leader, follower], &[("min.insync.replicas", "2")]);
+    }
+    // The marker on core 1 waits until the marker on core 0 is committed.
+    let [stalled, late] = [0_usize, 1].map(|core| {
+        let shard = &cores(leader)[core].shard;
+        let hosted = names
+            .into_iter()
+            .find(|name| shard.replica_log().replica_offsets(replica(&cluster, leader, name).1).is_some());
+        hosted.expect("a topic on each core")
+    });
+
+    cluster.universe.net().block(leader, follower, true);
+    cluster.universe.net().block(follower, leader, true);
+    let mut connection = cluster.connect(leader);
+    connection.send(1, &markers(ProducerIdAndEpoch { id: 7, epoch: 0 }, false, &[stalled, late]));
+    cluster.universe.pass(SETTLED);
+    cluster.universe.net().heal();
+    cluster.universe.pass(WHOLE);
+
+    assert_eq!(contents(&cluster, leader, late).abort_markers, 0);
+    let body = cluster.universe.run_until(leader, async move {
+        connection.receive(ApiKey::WriteTxnMarkers, 1, connection.correlation()).await.expect("a response")
+    });
+    assert_eq!(marker_errors(&body), [ErrorCode::None, ErrorCode::KafkaStorageError]);
+}
+
+#[test]
 fn a_verification_covers_only_its_own_producer() {
     let cluster =
         Cluster::found_with(1, (BROKERS, BROKERS), &[("transaction.state.log.num.partitions", "1")]);

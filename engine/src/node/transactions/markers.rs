@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use wire::ErrorCode;
 
 use super::rpc::RPC_TIMEOUT;
-use crate::base::{Bug, CoreId, NodeId, PartitionKey, planted};
+use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
 use crate::io::Runtime;
 use crate::node::catalog::OFFSETS_TOPIC;
 use crate::node::context::CoreContext;
@@ -25,9 +25,9 @@ use crate::txn::{TxnCoordinator, TxnMarkers};
 /// The delay before failed marker writes are retried. A leader election may be in progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a marker waits for buffer space. It must give up before the coordinator times out and resends it: a late
-/// duplicate could end the next transaction of a producer that keeps its epoch.
-const BUFFER_WAIT_MAX: Duration = Duration::from_millis(RPC_TIMEOUT.as_millis() as u64 / 2);
+/// How long after its request a marker may still be appended. It must expire before the coordinator times out and
+/// resends it: a late duplicate could end the next transaction of a producer that keeps its epoch.
+const APPEND_DELAY_MAX: Duration = Duration::from_millis(RPC_TIMEOUT.as_millis() as u64 / 2);
 
 /// Writes transaction markers. It is separate from `Transactions` because the coordinators call it.
 pub(in crate::node) struct MarkerWriter<R: Runtime> {
@@ -160,30 +160,45 @@ impl<R: Runtime> MarkerWriter<R> {
                 }
             }
         }
+        // All cores share one deadline, because each waits for the commits of the previous one.
+        let deadline = self.context.monotonic().after(APPEND_DELAY_MAX);
         for (at, keys) in by_core {
-            let work = move |writer: Rc<Self>| async move { writer.append_markers(marker, keys).await };
+            let work =
+                move |writer: Rc<Self>| async move { writer.append_markers(marker, keys, deadline).await };
             results.extend(self.context.call(self, at, work).await);
         }
         results
     }
 
     /// Writes the marker to partitions on this core, and waits until the markers are committed.
-    async fn append_markers(self: &Rc<Self>, marker: Marker, keys: Vec<PartitionKey>) -> MarkerResults {
+    /// A marker that is not appended by `deadline` fails with a retriable error.
+    async fn append_markers(
+        self: &Rc<Self>,
+        marker: Marker,
+        keys: Vec<PartitionKey>,
+        deadline: Instant,
+    ) -> MarkerResults {
         let offsets = self.context.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
         let (mut results, mut appended) = (MarkerResults::new(), Vec::new());
-        let deadline = self.context.monotonic().after(BUFFER_WAIT_MAX);
+        let is_expired = || self.context.monotonic() >= deadline;
         for key in keys {
             if Some(key.topic) == offsets {
                 // The group coordinator must see the marker to apply or discard the transaction's offset commits.
-                let code = self.groups.write_offsets_marker(key.index, marker).await;
+                // It appends in order, so a resent marker cannot overtake one that is already queued.
+                let code = if is_expired() {
+                    errors::from_append_error(&AppendError::Backpressure)
+                } else {
+                    self.groups.write_offsets_marker(key.index, marker).await
+                };
                 push_result(&mut results, key, code);
                 continue;
             }
             let result = loop {
+                if is_expired() {
+                    break Err(AppendError::Backpressure);
+                }
                 match self.shard.appender().end_transaction(self.context.now(), key, marker) {
-                    Err(AppendError::Backpressure) if self.context.monotonic() < deadline => {
-                        self.shard.wait_for_capacity().await
-                    }
+                    Err(AppendError::Backpressure) => self.shard.wait_for_capacity().await,
                     other => break other,
                 }
             };
