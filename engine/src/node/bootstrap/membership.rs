@@ -253,8 +253,8 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
         if peer.cluster.is_some() || may_be_voter.get() {
             return None;
         }
-        may_be_voter.set(true);
         let offered = offer(disk).await;
+        may_be_voter.set(offered.is_ok());
         if let Err(error) = &offered {
             tracing::error!(%error, "failed to persist the bootstrap state; refusing the connection from another initial voter");
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use engine::io::DiskOp;
 use sim::Universe;
 use wire::ErrorCode;
 
@@ -34,4 +35,26 @@ fn a_founder_that_died_when_others_counted_on_it_votes_once_it_is_back() {
         assert_eq!(cluster.create(1, "with-its-vote", 1), ErrorCode::None, "killed at step {step}");
     }
     assert!(counted > 0, "it always died too early or too late");
+}
+
+#[test]
+fn a_failed_write_of_the_bootstrap_marker_is_retried() {
+    let universe = Universe::new(1, BROKERS);
+    let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
+    let mut cluster = Cluster { universe, nodes, directories, founders: BROKERS, settings: Vec::new() };
+    (0..BROKERS).for_each(|machine| cluster.give_directory(machine));
+    let world = cluster.universe.machine(1).clone();
+    let has_marker = || !world.files(|file| file == "meta/offered").is_empty();
+    world.faults(|faults| {
+        faults.eio_ops = vec![DiskOp::Replace];
+        faults.eio_ppm = 1_000_000;
+    });
+    // The third voter stays down, so the bootstrap cannot finish.
+    let _starting = [0, 1].map(|machine| cluster.starts_as(machine, id(machine)));
+    cluster.universe.pass(SETTLED);
+    assert!(!has_marker());
+
+    world.faults(|faults| faults.eio_ppm = 0);
+    cluster.universe.pass(SETTLED);
+    assert!(has_marker(), "the broker accepted another voter without persisting the marker");
 }
