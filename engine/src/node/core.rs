@@ -217,6 +217,7 @@ impl<R: Runtime> Core<R> {
         self.peers.check();
         self.purgatory.check();
         self.replicas.check();
+        self.repair.check();
         self.follower.check();
         self.mover.check();
         self.fetch.check();

@@ -39,6 +39,12 @@ pub(crate) struct RepairTracker {
 }
 
 impl RepairTracker {
+    /// Asserts the invariants.
+    pub(crate) fn check(&self) {
+        assert!(self.verifying.len() <= VERIFICATIONS_MAX, "too many logs are being verified at once");
+        assert!(self.corrupt.values().all(|repair| repair.attempts > 0), "a tracked repair has no attempt");
+    }
+
     /// Forgets the partitions that are no longer corrupt.
     pub(crate) fn retain(&mut self, is_corrupt: impl Fn(&PartitionKey) -> bool) {
         self.corrupt.retain(|key, _| is_corrupt(key));

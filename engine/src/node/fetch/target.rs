@@ -42,7 +42,7 @@ pub(crate) struct FetchTarget {
     pub(crate) is_hot: bool,
     /// Whether the partition has been included in a read round of this fetch.
     pub(crate) is_planned: bool,
-    /// The range of this partition's record bytes in [`FetchScratch::pieces`].
+    /// The range of this partition's record bytes in `FetchScratch::pieces`.
     pub(crate) pieces: Range<usize>,
     pub(crate) bytes: usize,
     /// The aborted transactions that overlap the records, for `read_committed` consumers.

@@ -40,6 +40,11 @@ impl<R: Runtime> ReplicaRepair<R> {
         })
     }
 
+    /// Asserts the invariants.
+    pub(in crate::node) fn check(&self) {
+        self.repairs.borrow().check();
+    }
+
     /// Whether a rebuild requires the replica to refuse replication requests of this epoch.
     pub(in crate::node) fn refuses_replication(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         self.repairs.borrow().refuses_replication(key, epoch)

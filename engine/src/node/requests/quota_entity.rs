@@ -42,7 +42,10 @@ pub(crate) fn parse<'a>(
         if slot.is_some() {
             return invalid(format!("duplicate entity type {entity_type}"));
         }
-        if name.is_some_and(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
+        if name.is_some_and(|name| name.len() > NAME_BYTES_MAX) {
+            return invalid(format!("{entity_type} name is longer than {NAME_BYTES_MAX} bytes"));
+        }
+        if name.is_some_and(str::is_empty) {
             return invalid(format!("Empty {entity_type} not supported"));
         }
         *slot = Some(name.map_or(Quoted::Default, |name| Quoted::Name(name.to_owned())));

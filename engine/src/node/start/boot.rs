@@ -25,7 +25,7 @@ use crate::shard::{LossPolicy, RecoveryError, prepare_recovery};
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
 
-/// The result of [`boot`], from which the cores are opened.
+/// The result of [`boot_broker`](crate::node::boot_broker), from which the cores are opened.
 pub struct Booted<D: Disk> {
     /// One seed per core, in core order.
     pub seeds: Vec<CoreSeed>,
@@ -112,7 +112,7 @@ pub(super) async fn boot<D: Disk>(
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
     let (journals, report) =
         prepare_recovery(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
-    report.iter().for_each(|report| log_recovery(None, report));
+    report.iter().for_each(|report| log_recovery(None, report, &image));
     let seed = |(id, journal)| CoreSeed { id: CoreId(id), node: node.clone(), image: image.clone(), journal };
     Ok(Booted { seeds: (0..).zip(journals).map(seed).collect(), registration, member, deleted })
 }

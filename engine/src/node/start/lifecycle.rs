@@ -51,7 +51,7 @@ pub async fn open_core<R: Runtime>(
     let hosted = catalog.hosted(&node);
     let was_corrupt = journal.had_corrupt_frames();
     let (shard, report) = recover(&args.disk, hosted, journal, runtime.now()).await?;
-    log_recovery(Some(core), &report);
+    log_recovery(Some(core), &report, catalog.image());
     let settings = setup.shard_settings(runtime.is_clock_synchronised());
     let shard =
         shard.open(settings, runtime.now()).await.map_err(|error| CoreError::Journal { core, error })?;

@@ -1,10 +1,13 @@
 //! Logs the result of journal recovery.
 
+use std::collections::BTreeSet;
+
 use crate::base::CoreId;
+use crate::metadata::Image;
 use crate::shard::RecoveryReport;
 
 /// Logs the recovery of one core, or with `None` the joint recovery of all cores.
-pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport) {
+pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image: &Image) {
     let core = core.map(|core| core.0);
     if report.frames > 0 {
         // `perf/recovery` finds this record by its exact message.
@@ -29,9 +32,12 @@ pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport) {
         );
     }
     if report.frames_corrupt > 0 || !report.partitions_quarantined.is_empty() {
+        let topics = report.partitions_quarantined.iter().filter_map(|key| image.topic_by_id(key.topic));
+        let topics: BTreeSet<&str> = topics.map(|topic| topic.name.as_str()).collect();
         tracing::error!(
             core,
             frames = report.frames_corrupt,
+            ?topics,
             partitions = ?report.partitions_quarantined,
             "recovery found corruption; the affected partitions are quarantined and their files are kept. Run \
              `ringlog log damage` for details"
