@@ -1,5 +1,5 @@
-//! [`SimNode`]: the very broker that `ringlog serve` runs, over a [`World`]: its cores, the mail between them, and clients that
-//! speak Kafka's frames to it. What is left out is what `server::net` does: sockets, and how many bytes they take at a time.
+//! [`SimNode`] runs the broker of `ringlog serve` in a [`World`], with its cores, cross-core messages and Kafka
+//! clients. It omits `server::net`: sockets and partial reads and writes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -25,39 +25,39 @@ use crate::network::Net;
 use crate::runtime::{SimRuntime, Socket};
 use crate::world::World;
 
-/// Mail between cores is under way for up to this long, µs.
+/// The maximum delay of a cross-core message in microseconds.
 const MAIL_US_MAX: u64 = 50;
 
-/// A broker that stops gives up on answers that are not sent by then.
+/// How long a stopping broker waits for unsent responses.
 const DRAINED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Memory of one core for batches and reads, bytes.
+/// The size of each core's buffer pool in bytes.
 pub const POOL_BYTES: usize = 8 * 1024 * 1024;
 
 type Outgoing = Outbox<RecordBytes<SimRuntime>>;
 
-/// A broker that runs.
+/// A running broker.
 pub struct SimNode {
     world: World,
-    /// Its cores.
+    /// The broker's cores.
     pub cores: Vec<Rc<Core<SimRuntime>>>,
     jobs: RefCell<Vec<Vec<u64>>>,
     lines: Rc<Lines>,
 }
 
-/// Connections by their number: what a socket stands for.
+/// The open connections, by simulated socket number.
 #[derive(Default)]
 struct Lines {
     open: RefCell<BTreeMap<u64, Rc<Line>>>,
     last: Cell<u64>,
-    /// The broker stops: no request is read any more.
+    /// Whether the broker is shutting down and reads no more requests.
     is_draining: Cell<bool>,
 }
 
-/// What a node of so many cores is started with, and these settings.
+/// Returns the setup of a broker with the given core count and settings.
 ///
 /// # Panics
-/// If a setting is not one of a broker's.
+/// Panics if a broker setting is invalid.
 #[must_use]
 pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
     let values = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -94,18 +94,18 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
 }
 
 impl SimNode {
-    /// Starts a broker on what the disk holds. When this returns, it serves.
+    /// Starts a standalone broker from the world's disk, and returns once it serves clients.
     ///
     /// # Errors
-    /// Why it does not start, in words.
+    /// Returns the message of the startup error.
     pub async fn start(world: &World, setup: Setup) -> Result<SimNode, String> {
         SimNode::launch(world, setup, None).await
     }
 
-    /// Starts one of several brokers, on this machine of the network. When this returns, its cluster knows that it is there.
+    /// Starts a cluster member on the given machine, and returns once it has registered.
     ///
     /// # Errors
-    /// Why it does not start, in words.
+    /// Returns the message of the startup error.
     pub async fn join(
         world: &World,
         (net, machine): (&Net, usize),
@@ -139,7 +139,7 @@ impl SimNode {
             let setup = setup.clone();
             opening.push(world.start(async move { open_core(&setup, args, seed).await }));
         }
-        // Beside each other, and nobody is served before all of them are up.
+        // The cores recover concurrently. No client is served until all have finished.
         for core in opening {
             opened.push(core.join().await);
         }
@@ -149,9 +149,13 @@ impl SimNode {
         for core in &cores {
             let (own, arrivals) = (Rc::downgrade(core), lines.clone());
             core.set_migration_handler(move |moving| {
-                let core = own.upgrade().expect("a core outlives its mail");
-                let line =
-                    arrivals.open.borrow().get(&moving.socket.0).cloned().expect("it was open on its way");
+                let core = own.upgrade().expect("the core is alive while it handles messages");
+                let line = arrivals
+                    .open
+                    .borrow()
+                    .get(&moving.socket.0)
+                    .cloned()
+                    .expect("a migrating connection is open");
                 line.requests.borrow_mut().push_front(moving.received);
                 core.runtime.world().clone().spawn(serve(core, line, moving.client));
             });
@@ -177,14 +181,14 @@ impl SimNode {
         Ok(SimNode { world: world.clone(), cores, jobs: RefCell::new(jobs), lines })
     }
 
-    /// Joins it to brokers of other machines: `machine` is the number of its own. It ends with the broker.
+    /// Starts the inter-broker connections of this broker, which runs on `machine`. They stop with the broker.
     pub fn start_peers(&self, net: &Net, machine: usize, setup: &PeerSetup) {
         for (core, jobs) in self.cores.iter().zip(self.jobs.borrow_mut().iter_mut()) {
             jobs.extend(core.start_peers(&net.of(machine), setup));
         }
     }
 
-    /// A client's connection, which the kernel gives to this core.
+    /// Opens a client connection to the given core.
     #[must_use]
     pub fn connect(&self, core: usize) -> Connection {
         let number = self.lines.last.get() + 1;
@@ -201,22 +205,22 @@ impl SimNode {
         Connection { line, correlation: 0 }
     }
 
-    /// Its process has ended: the kernel says so to its clients.
+    /// Closes all client connections, as the kernel does when the process exits.
     pub fn hang_up(&self) {
         let open: Vec<Rc<Line>> = self.lines.open.borrow().values().cloned().collect();
         open.iter().for_each(|line| line.close(CloseReason::Stopping));
     }
 
-    /// Stops: what was read is answered, and every file ends where its log does.
+    /// Shuts down cleanly: responds to the requests already read and trims every file to the end of its log.
     ///
     /// # Errors
-    /// The disk's.
+    /// Returns the I/O error if closing a shard fails.
     pub async fn stop(&self) -> DiskResult<()> {
         self.lines.is_draining.set(true);
-        self.lines.open.borrow().values().for_each(|line| line.asked.notify());
+        self.lines.open.borrow().values().for_each(|line| line.request_added.notify());
         self.cores.iter().for_each(|core| core.stop_waiting());
-        let give_up = self.world.now().mono.after(DRAINED_WITHIN);
-        while !self.lines.open.borrow().is_empty() && self.world.now().mono < give_up {
+        let deadline = self.world.now().mono.after(DRAINED_WITHIN);
+        while !self.lines.open.borrow().is_empty() && self.world.now().mono < deadline {
             self.world.sleep(Duration::from_millis(1)).await;
         }
         let jobs = std::mem::take(&mut *self.jobs.borrow_mut());
@@ -227,7 +231,7 @@ impl SimNode {
     }
 }
 
-/// Carries mail from one core to another, in order.
+/// Delivers messages from one core to another, in order.
 async fn carry(world: World, from: Rc<Core<SimRuntime>>, to: Rc<Core<SimRuntime>>) {
     loop {
         let list = from.context.mailbox.outgoing(to.id).await;
@@ -237,30 +241,30 @@ async fn carry(world: World, from: Rc<Core<SimRuntime>>, to: Rc<Core<SimRuntime>
     }
 }
 
-/// Both ways of a connection, between the client and whichever core serves it.
+/// Both directions of a client connection.
 #[derive(Default)]
 struct Line {
     number: u64,
     lines: Weak<Lines>,
     /// Frames without their length.
     requests: RefCell<VecDeque<Vec<u8>>>,
-    asked: Signal,
-    answers: RefCell<Vec<u8>>,
-    answered: Signal,
+    request_added: Signal,
+    responses: RefCell<Vec<u8>>,
+    response_added: Signal,
     closed: Cell<Option<CloseReason>>,
 }
 
 impl Line {
     async fn request(&self) -> Option<Vec<u8>> {
         loop {
-            let asked = self.asked.wait();
+            let request_added = self.request_added.wait();
             if self.closed.get().is_some() || self.lines.upgrade().is_none_or(|all| all.is_draining.get()) {
                 return None;
             }
             if let Some(frame) = self.requests.borrow_mut().pop_front() {
                 return Some(frame);
             }
-            asked.await;
+            request_added.await;
         }
     }
 
@@ -271,12 +275,12 @@ impl Line {
         if let Some(lines) = self.lines.upgrade() {
             lines.open.borrow_mut().remove(&self.number);
         }
-        self.asked.notify();
-        self.answered.notify();
+        self.request_added.notify();
+        self.response_added.notify();
     }
 }
 
-/// The socket of one core: takes what its outbox has.
+/// The broker's end of a connection, which drains the outbox.
 struct Socketed {
     out: Weak<Outgoing>,
     line: Rc<Line>,
@@ -285,28 +289,28 @@ struct Socketed {
 impl OutboxSocket for Socketed {
     fn flush(self: Rc<Self>) {
         let Some(out) = self.out.upgrade().filter(|_| self.line.closed.get().is_none()) else { return };
-        let mut answers = self.line.answers.borrow_mut();
+        let mut responses = self.line.responses.borrow_mut();
         let mut taken = |parts: &[std::io::IoSlice<'_>]| {
-            parts.iter().for_each(|part| answers.extend_from_slice(part));
+            parts.iter().for_each(|part| responses.extend_from_slice(part));
             parts.iter().map(|part| part.len()).sum::<usize>()
         };
         while let Some(bytes) = out.gather(usize::MAX, &mut taken) {
             out.advance(bytes, |_| {});
         }
-        drop(answers);
-        self.line.answered.notify();
+        drop(responses);
+        self.line.response_added.notify();
     }
 
     fn close(&self, reason: CloseReason) {
         self.line.close(reason);
-        // As a socket does: what is answered from now on reaches nobody.
+        // As with a closed socket, later responses are discarded.
         if let Some(out) = self.out.upgrade().filter(|out| !out.is_closed()) {
             out.abandon();
         }
     }
 }
 
-/// Serves a connection on one core until it ends, or goes to another.
+/// Serves a connection on one core until it closes or migrates.
 async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
     let handler = RequestHandler::new(core.clone());
     let mut session = handler.open(client.clone());
@@ -322,8 +326,8 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
             Ok(FrameOutcome::MigrateTo(home)) => {
                 out.flush();
                 out.until_empty().await;
-                let known = handler.identity(&session);
-                let client = Client { migrated_at: Some(core.monotonic()), identity: known, ..client };
+                let identity = handler.identity(&session);
+                let client = Client { migrated_at: Some(core.monotonic()), identity, ..client };
                 handler
                     .send(home, MigratingConnection { socket: Socket(line.number), client, received: frame });
                 return;
@@ -351,7 +355,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for its response.
     pub fn send<'a, M: Message<'a>>(&mut self, version: i16, body: &M) {
         self.correlation += 1;
         let header = RequestHeader {
@@ -364,16 +368,16 @@ impl Connection {
         header.frame(body, &mut writer);
         let frame = writer.into_head();
         self.line.requests.borrow_mut().push_back(frame[size_of::<i32>()..].to_vec());
-        self.line.asked.notify();
+        self.line.request_added.notify();
     }
 
-    /// The body of the next answer.
+    /// Waits for the body of the next response.
     ///
     /// # Errors
-    /// Why the broker closed the connection instead.
+    /// Returns the reason if the broker closed the connection.
     ///
     /// # Panics
-    /// If it answers something else than was asked.
+    /// Panics if the response does not match the request.
     pub async fn receive(
         &mut self,
         key: ApiKey,
@@ -381,46 +385,46 @@ impl Connection {
         correlation: i32,
     ) -> Result<Vec<u8>, CloseReason> {
         let frame = loop {
-            let answered = self.line.answered.wait();
+            let response_added = self.line.response_added.wait();
             if let Some(frame) = self.next_frame() {
                 break frame;
             }
             if let Some(reason) = self.line.closed.get() {
                 return Err(reason);
             }
-            answered.await;
+            response_added.await;
         };
         let mut reader = Reader::new(&frame);
-        let header = ResponseHeader::decode(key, version, &mut reader).expect("the header of an answer");
-        assert_eq!(header.correlation_id, correlation, "answers leave in request order");
+        let header = ResponseHeader::decode(key, version, &mut reader).expect("the header of a response");
+        assert_eq!(header.correlation_id, correlation, "responses leave in request order");
         Ok(frame[reader.position()..].to_vec())
     }
 
     fn next_frame(&self) -> Option<Vec<u8>> {
-        let mut answers = self.line.answers.borrow_mut();
-        let (length, rest) = answers.split_first_chunk::<4>()?;
+        let mut responses = self.line.responses.borrow_mut();
+        let (length, rest) = responses.split_first_chunk::<4>()?;
         let length = i32::from_be_bytes(*length) as usize;
         let frame = rest.get(..length)?.to_vec();
-        answers.drain(..size_of::<i32>() + length);
+        responses.drain(..size_of::<i32>() + length);
         Some(frame)
     }
 
-    /// Sends a request and waits for the body of its answer.
+    /// Sends a request and waits for the body of its response.
     ///
     /// # Errors
-    /// Why the broker closed the connection instead.
+    /// Returns the reason if the broker closed the connection.
     pub async fn call<'a, M: Message<'a>>(&mut self, version: i16, body: &M) -> Result<Vec<u8>, CloseReason> {
         self.send(version, body);
         self.receive(M::KEY, version, self.correlation).await
     }
 
-    /// The number of the last request.
+    /// The correlation id of the last request.
     #[must_use]
     pub fn correlation(&self) -> i32 {
         self.correlation
     }
 
-    /// The client goes away.
+    /// Closes the connection from the client's side.
     pub fn close(self) {
         self.line.close(CloseReason::Client);
     }

@@ -1,4 +1,4 @@
-//! One core of the process: its node, its sockets, and the mail between them.
+//! Starts, runs and stops one core with its sockets and mailboxes.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -31,52 +31,52 @@ use crate::net::{Admission, Limits, Net, NetSettings};
 use crate::peer::PeerNetwork;
 use crate::runtime::{Core, CoreRuntime, Handler, clock};
 
-/// How often the metrics page is brought up to date.
+/// How often a core publishes its metrics.
 const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 
 /// Keeps a scraper in a tight loop from occupying the cores.
 const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a core that ends waits for what the disk still does for it.
+/// How long a stopping core waits for disk operations in flight.
 const DISK_WAIT: Duration = Duration::from_secs(2);
 
-/// What all cores are started with.
+/// The startup arguments that all cores share.
 pub(super) struct Shared {
     pub(super) setup: Arc<Setup>,
     pub(super) config: Config,
-    /// The largest request, bytes.
+    /// The maximum request size in bytes.
     pub(super) request_bytes_max: usize,
     pub(super) data: PathBuf,
     pub(super) admission: Arc<Admission>,
     pub(super) keys: super::encryption::Keys,
-    /// Users that `ringlog cluster init` has left.
+    /// The initial users from `ringlog cluster init`.
     pub(super) first_users: engine::metadata::Credentials,
-    /// How many connections and files there may be.
+    /// The file descriptor budget for connections and files.
     pub(super) descriptors: Descriptors,
     pub(super) stages: Arc<Stages>,
     pub(super) board: Arc<Board>,
-    /// What it needs to talk to other brokers, if it does.
+    /// The inter-broker settings, unless the broker runs standalone.
     pub(super) peers: Option<PeerSetup>,
 }
 
-/// What one core is started with.
+/// The startup arguments of one core.
 pub(super) struct CoreParts {
     pub(super) id: CoreId,
     pub(super) mailboxes: Mailboxes,
     pub(super) doors: CoreDoors,
     pub(super) shared: Arc<Shared>,
-    /// Told once the core has recovered, and once more when it serves; or why it does not.
+    /// Reports success after recovery and again when the core serves clients, or the startup error.
     pub(super) report: mpsc::Sender<Result<(), StartError>>,
 }
 
-/// What core 0 gives the others.
+/// The boot results that core 0 passes to the other cores.
 pub(super) struct ForOthers {
     pub(super) seeds: Vec<CoreSeed>,
     /// This broker's registration, unless it runs standalone.
     pub(super) registration: Option<BrokerRegistration>,
 }
 
-/// Core 0: boots, gives the others what they need, and serves.
+/// Runs core 0, which boots the broker and passes the results to the other cores before it serves clients.
 pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>) -> Result<(), String> {
     let report = parts.report.clone();
     let result = async {
@@ -96,12 +96,13 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
             booted.map_err(|error| startup_error(&shared, error))?;
         let seed = seeds.remove(0);
         let _ = others.send(ForOthers { seeds, registration: registration.clone() });
-        up(parts, disk, CoreStart { seed, registration, member: Some(member), deleted, network }).await
+        start_core(parts, disk, CoreStart { seed, registration, member: Some(member), deleted, network })
+            .await
     };
-    ended(result.await, &report).await
+    report_and_serve(result.await, &report).await
 }
 
-/// Any other core.
+/// Runs a core other than core 0.
 pub(super) async fn further(
     parts: CoreParts,
     seed: CoreSeed,
@@ -110,17 +111,21 @@ pub(super) async fn further(
     let report = parts.report.clone();
     let result = async {
         let disk = open_disk(&parts.shared).await?;
-        up(parts, disk, CoreStart { seed, registration, member: None, deleted: Vec::new(), network: None })
-            .await
+        start_core(
+            parts,
+            disk,
+            CoreStart { seed, registration, member: None, deleted: Vec::new(), network: None },
+        )
+        .await
     };
-    ended(result.await, &report).await
+    report_and_serve(result.await, &report).await
 }
 
-async fn ended(
-    up: Result<Serving, StartError>,
+async fn report_and_serve(
+    started: Result<Serving, StartError>,
     report: &mpsc::Sender<Result<(), StartError>>,
 ) -> Result<(), String> {
-    match up {
+    match started {
         Ok(serving) => {
             let _ = report.send(Ok(()));
             serving.until_stopped().await
@@ -136,7 +141,7 @@ async fn ended(
 fn startup_error(shared: &Shared, error: StartupError) -> StartError {
     match error {
         StartupError::Cluster(error) => StartError::precondition(error.to_string()),
-        StartupError::Boot(BootError::Recovery(refused)) => unrecovered(shared, refused),
+        StartupError::Boot(BootError::Recovery(refused)) => recovery_error(shared, refused),
         error => StartError::failed(error.to_string()),
     }
 }
@@ -156,18 +161,17 @@ async fn open_disk(shared: &Shared) -> Result<RingDisk, StartError> {
     })
 }
 
-/// Why the journals cannot be recovered, and what to do.
-fn unrecovered(shared: &Shared, error: RecoveryError) -> StartError {
+/// Converts a recovery failure to an error for the operator.
+fn recovery_error(shared: &Shared, error: RecoveryError) -> StartError {
     match error {
-        RecoveryError::Disk(e) => {
-            full(shared, &e).unwrap_or_else(|| StartError::failed(format!("journal recovery failed: {e}")))
-        }
+        RecoveryError::Disk(e) => disk_full_error(shared, &e)
+            .unwrap_or_else(|| StartError::failed(format!("journal recovery failed: {e}"))),
         refused => StartError::precondition(format!("cannot recover the data directory: {refused}")),
     }
 }
 
-/// What to do if the disk had no space for something.
-fn full(shared: &Shared, error: &DiskError) -> Option<StartError> {
+/// Returns an error with recovery instructions if the disk is full.
+fn disk_full_error(shared: &Shared, error: &DiskError) -> Option<StartError> {
     let journals = shared.setup.sizes.journal_bytes * shared.setup.sizes.journal_files as u64;
     (error.fault == DiskFault::NoSpace).then(|| {
         StartError::failed(format!(
@@ -179,29 +183,29 @@ fn full(shared: &Shared, error: &DiskError) -> Option<StartError> {
     })
 }
 
-/// A core that serves.
+/// A core that is serving clients.
 struct Serving {
     core: Rc<Core>,
     net: Rc<Net>,
     shared: Arc<Shared>,
     doors: Vec<Task<()>>,
-    /// Those of the node …
-    jobs: Vec<Task<()>>,
-    /// … and ours.
-    beside: Vec<Task<()>>,
+    /// The engine's background tasks.
+    engine_tasks: Vec<Task<()>>,
+    /// The connection sweep and the metrics publisher.
+    server_tasks: Vec<Task<()>>,
 }
 
-/// What a core begins with, once core 0 has booted.
+/// One core's share of the boot results.
 struct CoreStart {
     seed: CoreSeed,
     registration: Option<BrokerRegistration>,
     member: Option<QuorumMember<RingDisk>>,
     deleted: Vec<TopicId>,
-    /// Core 0 has opened it already.
+    /// The inter-broker listener that core 0 opened during boot.
     network: Option<PeerNetwork>,
 }
 
-async fn up(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Serving, StartError> {
+async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Serving, StartError> {
     let shared = parts.shared;
     let CoreStart { seed, registration, member, deleted, network } = start;
     let (admission, descriptors) = (shared.admission.clone(), shared.descriptors);
@@ -210,9 +214,9 @@ async fn up(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Servin
     });
     let args = CoreArgs { runtime: CoreRuntime, disk, member, apply };
     let core = open_core(&shared.setup, args, seed).await.map_err(|error| match error {
-        CoreError::Recovery(refused) => unrecovered(&shared, refused),
-        CoreError::Journal { error: ref of_disk, .. } => {
-            full(&shared, of_disk).unwrap_or_else(|| StartError::failed(error.to_string()))
+        CoreError::Recovery(refused) => recovery_error(&shared, refused),
+        CoreError::Journal { error: ref disk_error, .. } => {
+            disk_full_error(&shared, disk_error).unwrap_or_else(|| StartError::failed(error.to_string()))
         }
         error => StartError::failed(error.to_string()),
     })?;
@@ -228,10 +232,10 @@ async fn up(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Servin
         core.clocks.clone(),
         shared.admission.clone(),
     );
-    let (landing, own) = (net.clone(), Rc::downgrade(&core));
+    let (target_net, own) = (net.clone(), Rc::downgrade(&core));
     core.set_migration_handler(move |moving| {
-        let core = own.upgrade().expect("a core outlives its mail");
-        landing.adopt(moving, &Handler::new(core));
+        let core = own.upgrade().expect("the core is alive while it handles messages");
+        target_net.adopt(moving, &Handler::new(core));
     });
     parts.mailboxes.open(&core);
     let opened =
@@ -244,10 +248,10 @@ async fn up(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Servin
     });
     let (cores, stopped) = (std::slice::from_ref(&core), shared.stages.reached(Stage::Leave));
     let started = start_cores(cores, &shared.setup, cluster, deleted, &shared.first_users, stopped).await;
-    let jobs = started.map_err(|error| startup_error(&shared, error))?.remove(0);
-    let mut beside = vec![spawn(net.clone().run_sweep())];
+    let engine_tasks = started.map_err(|error| startup_error(&shared, error))?.remove(0);
+    let mut server_tasks = vec![spawn(net.clone().run_sweep())];
     if shared.config.admin.is_some() {
-        beside.push(spawn(publish(core.clone(), net.clone(), shared.board.clone())));
+        server_tasks.push(spawn(publish(core.clone(), net.clone(), shared.board.clone())));
     }
     let mut doors = Vec::new();
     for (listener, door) in parts.doors.clients.into_iter().enumerate() {
@@ -255,10 +259,10 @@ async fn up(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Servin
         let task = net.listen(door, listener, encryption, handler).map_err(|e| cannot_listen(core.id, e))?;
         doors.push(task);
     }
-    Ok(Serving { core, net, shared, doors, jobs, beside })
+    Ok(Serving { core, net, shared, doors, engine_tasks, server_tasks })
 }
 
-/// How many connections there may be.
+/// The connection limits that follow from the settings and the file descriptor budget.
 pub(super) fn connection_limits(settings: &BrokerSettings, descriptors: Descriptors) -> Limits {
     Limits {
         total: settings.connections_max as usize,
@@ -308,7 +312,7 @@ async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
 
 impl Serving {
     async fn until_stopped(self) -> Result<(), String> {
-        let Serving { core, net, shared, doors, jobs, beside } = self;
+        let Serving { core, net, shared, doors, engine_tasks, server_tasks } = self;
         let stages = &shared.stages;
         stages.reached(Stage::Leave).await;
         if core.id == CoreId(0) {
@@ -324,13 +328,13 @@ impl Serving {
         net.drained(clock::now().mono.after(shared.config.stop)).await;
         stages.drained();
         stages.reached(Stage::Close).await;
-        let closed = core.shut_down(jobs).await;
-        for job in beside {
-            job.cancel().await;
+        let closed = core.shut_down(engine_tasks).await;
+        for task in server_tasks {
+            task.cancel().await;
         }
-        // What they had asked of the disk comes back to this core.
-        let give_up = clock::now().mono.after(DISK_WAIT);
-        while store::ops_in_flight() > 0 && clock::now().mono < give_up {
+        // The disk operations of cancelled tasks still complete on this core.
+        let deadline = clock::now().mono.after(DISK_WAIT);
+        while store::ops_in_flight() > 0 && clock::now().mono < deadline {
             sleep(Duration::from_millis(1)).await;
         }
         closed.map_err(|e| format!("core {} did not shut down cleanly: {e}", core.id.0))
